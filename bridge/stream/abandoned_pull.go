@@ -80,7 +80,7 @@ func (s *Subscription) requeueDeliveriesAfterStop(requeued []Delivery, pullEnded
 	wasRequeued := func(d Delivery) bool {
 		return slices.ContainsFunc(requeued, func(r Delivery) bool { return r.Sequence == d.Sequence })
 	}
-	for s.hasOpenPull() {
+	for s.canStillReceive() {
 		select {
 		case m := <-s.messages:
 			s.lastActivityAt = time.Now()
@@ -99,7 +99,7 @@ func (s *Subscription) requeueDeliveriesAfterStop(requeued []Delivery, pullEnded
 			requeued = nil
 		}
 		s.requeueRefusedMessages()
-		if s.outstandingMessages == 0 || time.Since(s.lastActivityAt) > maxMissedHeartbeats*s.heartbeatPeriod {
+		if !s.isAwaitingMessages() || time.Since(s.lastActivityAt) > maxMissedHeartbeats*s.heartbeatPeriod {
 			pullEnded()
 		}
 	}

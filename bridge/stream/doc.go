@@ -18,9 +18,9 @@
 //
 // A [Subscription] reads a queue or a durable subscription through a [Consumer] that it shares with other subscribers
 // (subscription.go). An [OrderedReader] replays a stream through a private consumer without acks
-// (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
-// (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
-// (round_robin.go and rotation.go). A subscription that is alone needs fewer pulls (linger.go).
+// (ordered.go). Both run the same pull loop (pull.go), which chooses a kind of pull (pull_state.go) and requests only
+// as much as the receiver has credit for (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do
+// the subscriptions of one consumer (round_robin.go and rotation.go). One that is alone needs fewer pulls (linger.go).
 //
 // A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go). An
 // operator can pause either kind (pause.go).

@@ -49,7 +49,7 @@ func (s *Subscription) shouldLinger() bool {
 
 // endLingeringUnlessPulling is called after an attempt to send a pull.
 func (s *Subscription) endLingeringUnlessPulling() {
-	if s.mayLinger = s.mayLinger && s.outstandingMessages > 0 && !s.lastPullWaitsForMessages; !s.mayLinger {
+	if s.mayLinger = s.mayLinger && s.hasShortPull(); !s.mayLinger {
 		s.turn.member.endLingering()
 	}
 }

@@ -61,7 +61,6 @@ type OrderedReader struct {
 	// Only the goroutine that executes OrderedReader.run uses the following fields.
 	hasStartPosition     bool   // the first consumer has been created
 	isReplicated         bool   // the stream has several replicas, so the consumer may be on one that lags
-	needsNewConsumer     bool   // the consumer must be recreated
 	consumerSeq          uint64 // consumer sequence of the current consumer's latest delivery
 	nextSeq              uint64 // all earlier stream sequences were delivered or skipped
 	streamCreatedAtNanos int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
@@ -90,7 +89,7 @@ func (st *Stream) Read(filterSubjects []string, startPosition StartPosition, sto
 		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}
 	o.pullLoop = newPullLoop(&Consumer{Source: st}, maxOrderedReaderRequestedMessages, o.pullCredit)
-	o.selectorAccount = deliveryOpts.SelectorAccount()
+	o.isReplay, o.selectorAccount = true, deliveryOpts.SelectorAccount()
 	o.ctx, o.cancel = context.WithCancel(context.Background())
 	if err := st.client.Retry(o.createConsumer); err != nil {
 		o.cancel()
@@ -213,7 +212,7 @@ func (o *OrderedReader) pullCredit() (messageCredit, byteCredit int) {
 		}
 		return 0, 0
 	}
-	if o.isReadingBacklog && o.outstandingMessages > 0 {
+	if o.isReadingBacklog && o.isAwaitingMessages() {
 		return 0, 0
 	}
 	messageCredit, byteCredit = o.creditAllowingForSkips(o.receiver)
@@ -259,7 +258,7 @@ func (o *OrderedReader) handleLostPulls() { o.recreateConsumer() }
 // recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
 func (o *OrderedReader) recreateConsumer() {
 	if !o.needsNewConsumer {
-		o.needsNewConsumer, o.consumerMissing = true, true
+		o.needsNewConsumer = true
 		o.deleteConsumer()
 	}
 	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
@@ -267,7 +266,7 @@ func (o *OrderedReader) recreateConsumer() {
 	err := o.createConsumer(ctx)
 	switch {
 	case err == nil:
-		o.needsNewConsumer, o.consumerMissing = false, false
+		o.needsNewConsumer = false
 	case o.ctx.Err() != nil:
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		o.stream.verifyExistsAsync()

@@ -95,7 +95,7 @@ func (s *Subscription) followPause() bool {
 		return isPaused
 	}
 	if isPaused && s.link == nil {
-		if s.outstandingMessages > 0 {
+		if s.isAwaitingMessages() {
 			s.isPausing = true
 			s.restartPulls()
 			s.isPausing = false

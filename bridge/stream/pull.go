@@ -24,18 +24,16 @@ const (
 	maxPullBytes = 1 << 20
 	// pullRetryDelay is the delay after a pull has failed.
 	pullRetryDelay = 500 * time.Millisecond
-	// A large pull is a pull request without a byte limit, which fetches a single oversized message. largePullExpiry is
-	// how long the server keeps that request open. The request has to wait a little, because the server's count of
-	// pending messages can lag. A request that did not wait could come back empty and be repeated in a tight loop.
+	// largePullExpiry is how long the server keeps a largePull open for a message that is known to exist. The pull has
+	// to wait a little, because the server's count of pending messages can lag. A pull that did not wait could come
+	// back empty and be repeated in a tight loop.
 	//
 	// A busy server may need longer to load the message. The expiry therefore doubles each time a large pull comes back
 	// empty, up to maxLargePullExpiryDoublings times.
 	largePullExpiry, maxLargePullExpiryDoublings = 20 * time.Millisecond, 6
-	// maxConcurrentLargePulls limits the large pulls that are open on this node. A large pull requests a single message
-	// without a byte limit.
+	// maxConcurrentLargePulls limits the large pulls that are open on this node, to bound their memory.
 	maxConcurrentLargePulls = 4
-	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxConcurrentLargePulls
-	// such pulls are already open.
+	// largePullRetryDelay is the delay before the next attempt if maxConcurrentLargePulls are already open.
 	largePullRetryDelay = 10 * time.Millisecond
 	// statusMessageBufferSize is extra capacity in a pull loop's message channel. It leaves room for the server's
 	// status messages, such as heartbeats, which arrive in addition to the requested messages.
@@ -60,60 +58,38 @@ type CreditSource interface {
 // pullLoop is the pull loop that Subscription and OrderedReader share. It sends JetStream pull requests for as many
 // messages and bytes as the receiver has credit for, and passes the responses to a pullHandler.
 //
-// The fields outstandingMessages and outstandingBytes count what the open pulls may still deliver. They decrease when a
-// message arrives, and when the server reports that a pull has ended. There are two ways to pull:
-//   - An OrderedReader may have several pulls open, which wait on the server for messages.
-//   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
-//     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
-//     message, or briefly for several (linger.go). The subscriptions of a consumer take turns (round_robin.go).
-//
-// A message that is larger than the receiver's byte credit is fetched alone, by a "large pull" that has no byte limit.
+// choosePull (pull_state.go) decides which pull to send next. A pull may still be open when the loop is halted.
+// Subscription.Stop (requeue.go) describes what happens to its messages.
 type pullLoop struct {
-	client          *Client
-	stream          *Stream
-	consumer        *Consumer
-	availableCredit func() (messageCredit, byteCredit int) // how much may be requested now
-	selectorAccount *share.Account                         // nil if the subscription has no selector
-	// messageSizeTracker estimates the size of the largest recent message, so that each pull leaves room for its
-	// redelivery. It is nil for an OrderedReader, which never requeues messages.
-	messageSizeTracker     *sizeTracker
-	maxOutstandingMessages int           // limit on the messages requested and not yet received
-	heartbeatPeriod        time.Duration // idle heartbeat interval of the pulls
-	wake                   chan struct{}
-	pullsLostSignal        chan struct{} // signaled when the server may have lost the open pulls
-	// grantedBacklogTurns receives a value when the pull loop may read one page of a backlog. The value is the function
-	// to call after the page has been read.
-	grantedBacklogTurns chan func()
+	client              *Client
+	stream              *Stream
+	consumer            *Consumer
+	availableCredit     func() (messageCredit, byteCredit int) // how much may be requested now
+	selectorAccount     *share.Account                         // nil if the subscription has no selector
+	heartbeatPeriod     time.Duration                          // idle heartbeat interval of the pulls
+	wake                chan struct{}
+	pullsLostSignal     chan struct{} // signaled when the server may have lost the open pulls
+	grantedBacklogTurns chan func()   // receives endBacklogTurn when the loop may read one page of a backlog
 	stop                chan struct{}
 	stopOnce            sync.Once
 	done                chan struct{} // closed when the loop has exited
 
 	// Only the goroutine that executes pullLoop.runUntilHalted uses the following fields.
+	pullState
 	inbox                      string
 	sub                        *nats.Subscription
 	messages                   chan *nats.Msg
 	oldInboxes                 []*nats.Subscription // kept open because a pull presumed lost may still deliver
 	oldInboxesExpireAt         time.Time
-	outstandingMessages        int  // messages requested and not yet received
-	outstandingBytes           int  // bytes requested and not yet received
-	minNextMessageBytes        int  // lower bound on the next message's size in bytes; 0 if unknown
-	isLargePullOpen            bool // a pull for one oversized message is open; no other pull may be sent
-	lastPullWaitsForMessages   bool // the latest pull waits for new messages instead of ending when none is available
-	mayLinger                  bool // a Subscription's pull for several messages lingers; see linger.go
-	isLeavingJetStream         bool // the queue has become dispatched, so the loop ends
-	hasBacklog                 bool // the server may have more messages ready for this Subscription
-	emptyLargePullCount        int  // number of consecutive pulls for an oversized message that returned nothing
-	wasLastLargePullEmpty      bool // the last pull had no byte limit and returned no message
-	consumerMissing            bool // true while the consumer is being recreated; no pull is sent meanwhile
-	consecutiveSkippedMessages int  // number of consecutive messages skipped by a selector or a delivery delay
-	pullsExceedCredit          bool // more messages are requested than the receiver has credit for
-	// Subscriptions that read a large backlog take turns. backlogTurnRequested is true while this pull loop waits for
-	// its turn or has it.
-	backlogTurnRequested bool
-	endBacklogTurn       func() // ends this pull loop's turn to read a large backlog; nil if it has no turn
-	backlogPageRequested bool   // this pull loop has used its turn to request a part of a large backlog
-	lastActivityAt       time.Time
-	retryTimer           <-chan time.Time // if not nil, no pull is sent until it fires
+	isLeavingJetStream         bool   // the queue has become dispatched, so the loop ends
+	needsNewConsumer           bool   // an OrderedReader's consumer must be recreated; no pull is sent meanwhile
+	consecutiveSkippedMessages int    // number of consecutive messages skipped by a selector or a delivery delay
+	pullsExceedCredit          bool   // more messages are requested than the receiver has credit for
+	backlogTurnRequested       bool   // this pull loop waits for its turn to read a large backlog, or has it; see bulk.go
+	endBacklogTurn             func() // ends this pull loop's turn to read a large backlog; nil if it has no turn
+	backlogPageRequested       bool   // this pull loop has used its turn to request a part of a large backlog
+	lastActivityAt             time.Time
+	retryTimer                 <-chan time.Time // if not nil, no pull is sent until it fires
 }
 
 // pullHandler handles the events of a pull loop. Its methods are called from the loop's goroutine.
@@ -130,17 +106,21 @@ type pullHandler interface {
 }
 
 func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit func() (messageCredit, byteCredit int)) pullLoop {
+	state := pullState{maxOutstandingMessages: maxOutstandingMessages, maxBytesPerPull: maxPullBytes}
 	if consumer.maxPullMessages > 0 {
-		maxOutstandingMessages = min(maxOutstandingMessages, consumer.maxPullMessages)
+		state.maxOutstandingMessages = min(maxOutstandingMessages, consumer.maxPullMessages)
 	}
-	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, maxOutstandingMessages
+	if consumer.maxPullBytes > 0 {
+		state.maxBytesPerPull = min(maxPullBytes, consumer.maxPullBytes)
+	}
+	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, state.maxOutstandingMessages
 	if st.client.cfg.Broker.IsShared() {
 		// Shared NATS can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
-		heartbeatPeriod, channelCapacity = sharedHeartbeatInterval, 2*maxOutstandingMessages
+		heartbeatPeriod, channelCapacity = sharedHeartbeatInterval, 2*channelCapacity
 	}
 	return pullLoop{
-		client: st.client, stream: st, consumer: consumer, availableCredit: availableCredit, maxOutstandingMessages: maxOutstandingMessages, heartbeatPeriod: heartbeatPeriod,
+		client: st.client, stream: st, consumer: consumer, availableCredit: availableCredit, pullState: state, heartbeatPeriod: heartbeatPeriod,
 		wake:                make(chan struct{}, 1),
 		pullsLostSignal:     make(chan struct{}, 1),
 		grantedBacklogTurns: make(chan func()),
@@ -162,12 +142,11 @@ func (p *pullLoop) openInbox() (err error) {
 
 // resetOutstandingPulls stops counting the open pulls as outstanding. It does not cancel them on the server.
 func (p *pullLoop) resetOutstandingPulls() {
-	p.outstandingMessages, p.outstandingBytes = 0, 0
-	p.releaseLargePull()
+	p.subtractOutstanding(p.outstandingMessages, p.outstandingBytes)
 }
 
 // runUntilHalted sends pull requests and dispatches events to handler until p.stop is closed or the queue becomes
-// dispatched. The caller must call resetOutstandingPulls afterwards.
+// dispatched. The caller must then close the open pulls.
 //
 // After the process was suspended, the loop skips the next check for timeouts. Responses that arrived in time may still
 // be unread in the socket.
@@ -201,7 +180,7 @@ func (p *pullLoop) runUntilHalted(tickInterval time.Duration, handler pullHandle
 			if heartbeatPauseDetector.DetectPause(now, p.heartbeatPeriod) {
 				p.lastActivityAt = now
 			}
-			if p.outstandingMessages+p.outstandingBytes > 0 && now.Sub(p.lastActivityAt) > maxMissedHeartbeats*p.heartbeatPeriod {
+			if p.hasOpenPull() && now.Sub(p.lastActivityAt) > maxMissedHeartbeats*p.heartbeatPeriod {
 				p.stream.invalidateWatermark()
 				handler.handleLostPulls()
 			}

@@ -15,38 +15,6 @@ func (p *pullLoop) pullSubject() string {
 	return p.client.APIPrefix + "CONSUMER.MSG.NEXT." + p.stream.Name + "." + p.consumer.Name
 }
 
-// nextPullLimits returns how many messages and bytes the next pull request may ask for. Zero messages means that no
-// request should be sent now. The result is always zero while a pull without a byte limit is open. If another pull
-// overlapped it, the pull loop could not tell which pull the arriving bytes belong to.
-func (p *pullLoop) nextPullLimits() (messageLimit, byteLimit int) {
-	switch {
-	case p.retryTimer != nil, p.consumerMissing:
-		return 0, 0
-	case p.isLargePullOpen, p.messageSizeTracker != nil && p.outstandingMessages > 0:
-		return 0, 0
-	case p.outstandingMessages == 0 && p.outstandingBytes > 0:
-		// All messages of the previous pull have arrived, but the server's status message that ends that pull has not.
-		// Wait for the status before pulling again.
-		return 0, 0
-	}
-	if p.backlogPageRequested && p.outstandingMessages == 0 {
-		p.releaseBacklogTurn()
-	}
-	messageLimit, byteLimit = p.availableCredit()
-	messageLimit = min(messageLimit, p.maxOutstandingMessages-p.outstandingMessages)
-	maxBytes := maxPullBytes
-	if p.consumer.maxPullBytes > 0 {
-		maxBytes = min(maxBytes, p.consumer.maxPullBytes)
-	}
-	byteLimit = min(byteLimit-p.outstandingBytes, maxBytes)
-	// To avoid many small pull requests, do not top up the open pulls too early. Wait until the new request can ask for
-	// at least as much as the open pulls have yet to deliver.
-	if p.outstandingMessages > 0 && (messageLimit < p.outstandingMessages || p.messageSizeTracker == nil && byteLimit < min(p.outstandingBytes, maxBytes)) {
-		return 0, 0
-	}
-	return max(messageLimit, 0), byteLimit
-}
-
 // matchesSelector reports whether m passes the subscription's selector, and counts the consecutive messages that do
 // not. isEvaluated is false if the loop was halted first. The message must then be neither delivered nor skipped.
 func (p *pullLoop) matchesSelector(opts *message.DeliveryOptions, m *nats.Msg, meta *message.Metadata) (isMatch, isEvaluated bool) {
@@ -77,7 +45,7 @@ func (p *pullLoop) delayNextPull(delay time.Duration) {
 // skipped too, and skipped messages use no credit.
 func (p *pullLoop) creditAllowingForSkips(receiver CreditSource) (messageCredit, byteCredit int) {
 	messageCredit, byteCredit = receiver.Credit(p.outstandingMessages)
-	p.pullsExceedCredit = p.pullsExceedCredit && p.outstandingMessages > 0
+	p.pullsExceedCredit = p.pullsExceedCredit && p.isAwaitingMessages()
 	if extendedCredit := p.consecutiveSkippedMessages / 2; messageCredit > 0 && extendedCredit > messageCredit {
 		messageCredit, p.pullsExceedCredit = extendedCredit, true
 	}
@@ -94,146 +62,94 @@ func (p *pullLoop) isReceiverFull(receiver CreditSource) bool {
 	return messageCredit <= 0
 }
 
-// sendNextPull sends the next pull request, if the budget allows one. See pullLoop for the kinds of pulls.
+// sendNextPull sends the pull that choosePull returns, if any.
 func (p *pullLoop) sendNextPull() {
-	messageLimit, byteLimit := p.nextPullLimits()
-	if messageLimit == 0 {
+	// Asking for credit has side effects, so do that only if a pull could be sent.
+	if p.retryTimer != nil || p.needsNewConsumer || !p.canAddPull() {
 		return
 	}
-	// If a requeued message does not fit into a pull's remaining byte limit, JetStream moves it behind the other
-	// messages, which breaks the order. To prevent that, assume that every message is as large as the largest recent
-	// one, and request only as many as then fit.
-	largestMessageBytes := p.messageSizeTracker.largest()
-	needsLargePull := p.minNextMessageBytes > 0 && (p.messageSizeTracker != nil || p.minNextMessageBytes >= byteLimit) || largestMessageBytes > byteLimit && !p.wasLastLargePullEmpty
-	waitForMessages := false
-	switch {
-	case needsLargePull && p.selectorAccount.IsCongested():
-		// A random delay keeps the user's subscriptions from retrying together.
-		p.delayNextPull(rand.N(pullRetryDelay)) //nolint:gosec // Jitter needs no secure randomness.
-		return
-	case needsLargePull && p.outstandingMessages == 0:
-		// The next message may exceed the byte limit of a normal pull, so fetch it alone with a pull that has no byte
-		// limit. To bound memory use, the semaphore largePullSemaphore limits how many such pulls this node has open.
-		select {
-		case p.client.largePullSemaphore <- struct{}{}:
-		default:
-			p.retryTimer = time.After(largePullRetryDelay)
-			return
-		}
-		// Request one message with no byte limit. JetStream accepts that request even if the consumer limits the bytes
-		// per pull.
-		p.isLargePullOpen, messageLimit, byteLimit = true, 1, 0
-	case byteLimit <= 0 || needsLargePull:
-		return
-	case p.messageSizeTracker != nil && (!p.hasBacklog && (!p.mayLinger || messageLimit == 1) || largestMessageBytes == 0):
-		waitForMessages, messageLimit = true, 1
-	case largestMessageBytes > 0:
-		messageLimit = min(messageLimit, max(byteLimit/largestMessageBytes, 1))
+	if p.backlogPageRequested && !p.isAwaitingMessages() {
+		p.releaseBacklogTurn()
 	}
-	if err := p.client.cfg.Broker.ControlConn.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(messageLimit, byteLimit, waitForMessages)); err != nil {
-		p.releaseLargePull()
+	messageCredit, byteCredit := p.availableCredit()
+	next := p.choosePull(messageCredit, byteCredit, p.consumer.messageSizeTracker.largest())
+	if next.kind == noPull || next.kind == largePull && !p.acquireLargePull() {
+		return
+	}
+	p.openPulls = openPulls{next.kind, p.outstandingMessages + next.messages, p.outstandingBytes + next.bytes}
+	if err := p.client.cfg.Broker.ControlConn.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(next)); err != nil {
+		p.subtractOutstanding(next.messages, next.bytes)
 		p.retryTimer = time.After(pullRetryDelay)
 		return
 	}
 	p.client.pullRequestCount.Add(1)
-	p.outstandingMessages += messageLimit
-	p.outstandingBytes += byteLimit
-	p.minNextMessageBytes, p.lastPullWaitsForMessages = 0, waitForMessages
-	p.lastActivityAt = time.Now()
+	p.minNextMessageBytes, p.lastActivityAt = 0, time.Now()
 }
 
-// encodePullRequest returns the JSON body of a pull request. If byteLimit is 0, the pull has no byte limit.
-func (p *pullLoop) encodePullRequest(messageLimit, byteLimit int, waitForMessages bool) []byte {
-	request := append(make([]byte, 0, 96), `{"batch":`...)
-	request = strconv.AppendInt(request, int64(messageLimit), 10)
-	if byteLimit > 0 {
-		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(byteLimit), 10)
+// acquireLargePull takes one of the node's slots for large pulls, if it can. subtractOutstanding returns the slot.
+func (p *pullLoop) acquireLargePull() bool {
+	if p.selectorAccount.IsCongested() {
+		// A random delay keeps the user's subscriptions from retrying together.
+		p.delayNextPull(rand.N(pullRetryDelay)) //nolint:gosec // Jitter needs no secure randomness.
+		return false
 	}
-	switch {
-	case p.isLargePullOpen && p.minNextMessageBytes > 0:
-		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePullCount, maxLargePullExpiryDoublings))
-	case p.mayLinger && !p.isLargePullOpen && !waitForMessages:
-		request = p.appendExpiry(request, lingerTime)
-	case p.isLargePullOpen, p.messageSizeTracker != nil && !waitForMessages:
-		request = append(request, `,"no_wait":true`...)
+	if p.hasOpenPull() {
+		return false // If pulls overlapped, the loop could not tell which of them the arriving bytes belong to.
+	}
+	select {
+	case p.client.largePullSemaphore <- struct{}{}:
+		return true
 	default:
-		request = p.appendExpiryAndHeartbeat(request)
+		p.retryTimer = time.After(largePullRetryDelay)
+		return false
+	}
+}
+
+// encodePullRequest returns the JSON body of a pull request.
+func (p *pullLoop) encodePullRequest(r pullRequest) []byte {
+	request := append(make([]byte, 0, 96), `{"batch":`...)
+	request = strconv.AppendInt(request, int64(r.messages), 10)
+	if r.bytes > 0 { // JetStream accepts a pull without this limit even if the consumer limits the bytes per pull.
+		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(r.bytes), 10)
+	}
+	if r.expiry == 0 {
+		return append(request, `,"no_wait":true}`...)
+	}
+	if p.consumer.maxPullExpiry > 0 {
+		r.expiry = min(r.expiry, p.consumer.maxPullExpiry)
+	}
+	request = strconv.AppendInt(append(request, `,"expires":`...), int64(r.expiry), 10)
+	if r.kind == waitForOnePull || r.kind == replayPull {
+		// JetStream requires the heartbeat interval to be at most half of the expiry.
+		request = strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(min(p.heartbeatPeriod, r.expiry/2)), 10)
 	}
 	return append(request, '}')
 }
 
-// appendExpiryAndHeartbeat appends the "expires" and "idle_heartbeat" fields to the JSON of a pull request that waits
-// for messages. JetStream requires the heartbeat interval to be at most half of the expiry.
-func (p *pullLoop) appendExpiryAndHeartbeat(request []byte) []byte {
-	heartbeatPeriod := p.heartbeatPeriod
-	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 && maxExpiry < pullExpiry {
-		heartbeatPeriod = min(heartbeatPeriod, maxExpiry/2)
-	}
-	request = p.appendExpiry(request, pullExpiry)
-	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(heartbeatPeriod), 10)
-}
-
-// appendExpiry appends the expires field, capped at the consumer's limit.
-func (p *pullLoop) appendExpiry(request []byte, expiry time.Duration) []byte {
-	if maxExpiry := p.consumer.maxPullExpiry; maxExpiry > 0 {
-		expiry = min(expiry, maxExpiry)
-	}
-	return strconv.AppendInt(append(request, `,"expires":`...), int64(expiry), 10)
-}
-
-// countDelivery records the size of a delivered message, and subtracts the message from what the open pulls have yet to
-// deliver. A message that arrives on an old inbox is not subtracted, because its pull is no longer counted.
+// countDelivery subtracts a message from what the open pulls have yet to deliver. A message that arrives on an old
+// inbox is not subtracted, because its pull is no longer counted.
 func (p *pullLoop) countDelivery(m *nats.Msg) {
-	p.messageSizeTracker.record(m.Size())
-	if m.Sub != p.sub {
-		return
+	if m.Sub == p.sub {
+		p.subtractOutstanding(1, m.Size())
+		p.wasLastLargePullEmpty, p.emptyLargePullCount, p.minNextMessageBytes = false, 0, 0
 	}
-	p.outstandingMessages = max(p.outstandingMessages-1, 0)
-	p.subtractOutstandingBytes(m.Size())
-	p.wasLastLargePullEmpty, p.emptyLargePullCount, p.minNextMessageBytes = false, 0, 0
 }
 
-// undeliveredPullCounts returns how many of the requested messages and bytes a finished pull did not deliver. m is the
-// status message that ended the pull, and normally has these numbers in its headers.
-//
-// The status of a no-wait pull lacks the headers. No other pull is open at the same time, so everything outstanding is
-// returned. As a side effect, undeliveredPullCounts counts the pulls for an oversized message that came back empty.
-func (p *pullLoop) undeliveredPullCounts(m *nats.Msg, statusCode string) (undeliveredMessages, undeliveredBytes int) {
-	undeliveredMessages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
-	if p.isLargePullOpen || err != nil {
-		p.wasLastLargePullEmpty = p.isLargePullOpen && (statusCode == "404" || statusCode == "408")
-		if p.wasLastLargePullEmpty {
-			p.emptyLargePullCount++
+// subtractOutstanding reduces what the open pulls may still deliver. The counts stop at 0, because a large pull has
+// requested no bytes, and in a cluster the status that ends a pull can overtake its messages.
+func (p *pullLoop) subtractOutstanding(messages, bytes int) {
+	p.outstandingMessages, p.outstandingBytes = max(p.outstandingMessages-messages, 0), max(p.outstandingBytes-bytes, 0)
+	// When a pull's byte limit is used up exactly, the server ends the pull without a status.
+	if !p.isAwaitingMessages() || p.outstandingBytes == 0 && p.kind != largePull {
+		if p.kind == largePull {
+			<-p.client.largePullSemaphore
 		}
-	}
-	if err != nil {
-		return p.outstandingMessages, p.outstandingBytes
-	}
-	undeliveredBytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
-	return undeliveredMessages, undeliveredBytes
-}
-
-// subtractOutstandingBytes reduces the number of bytes that the open pulls may still deliver. When a pull's byte limit
-// is used up exactly, the server ends the pull without sending a status message. subtractOutstandingBytes therefore
-// also resets the count of outstanding messages when no bytes are left.
-func (p *pullLoop) subtractOutstandingBytes(bytes int) {
-	p.outstandingBytes = max(p.outstandingBytes-bytes, 0)
-	if p.outstandingBytes == 0 && !p.isLargePullOpen {
-		p.outstandingMessages = 0
-	}
-	if p.outstandingMessages == 0 {
-		p.releaseLargePull()
+		p.kind, p.outstandingMessages = noPull, 0
 	}
 }
 
-func (p *pullLoop) releaseLargePull() {
-	if p.isLargePullOpen {
-		p.isLargePullOpen = false
-		<-p.client.largePullSemaphore
-	}
-}
-
-// handleStatus processes a server status about a pull. It returns false if the consumer was deleted or is unreachable.
+// handleStatus processes a server status about a pull. Any status but a heartbeat ends the pull. The result is false if
+// the consumer was deleted or is unreachable, and the caller must then check it or recreate it.
 func (p *pullLoop) handleStatus(m *nats.Msg) (isConsumerAvailable bool) {
 	if m.Sub != p.sub {
 		return true // Ignore the status: it belongs to a pull on an inbox that has been replaced.
@@ -246,18 +162,26 @@ func (p *pullLoop) handleStatus(m *nats.Msg) (isConsumerAvailable bool) {
 	case "100":
 		return true // Idle heartbeat.
 	}
-	undeliveredMessages, undeliveredBytes := p.undeliveredPullCounts(m, statusCode)
-	p.outstandingMessages = max(p.outstandingMessages-undeliveredMessages, 0)
-	p.subtractOutstandingBytes(undeliveredBytes)
+	undeliveredMessages, undeliveredBytes := p.outstandingMessages, p.outstandingBytes
+	count, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
+	if err == nil { // The status of a no-wait pull lacks the counts, but no other pull is open at the same time.
+		undeliveredMessages = count
+		undeliveredBytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
+	}
+	isEmpty := statusCode == "404" || statusCode == "408"
+	if p.kind == largePull && isEmpty {
+		p.wasLastLargePullEmpty, p.emptyLargePullCount = true, p.emptyLargePullCount+1
+	} else if p.kind == largePull || err != nil {
+		p.wasLastLargePullEmpty = false
+	}
+	p.subtractOutstanding(undeliveredMessages, undeliveredBytes)
 	switch description := m.Header.Get("Description"); {
 	case description == "Batch Completed":
-	case statusCode == "404", statusCode == "408":
+	case isEmpty:
 		p.hasBacklog = false
 	case description == "Message Size Exceeds MaxBytes":
 		p.minNextMessageBytes = max(p.minNextMessageBytes, undeliveredBytes, 1)
 	case description == "Consumer Deleted", statusCode == "503":
-		// The consumer was deleted or the server is unavailable. Return false, so that the caller checks whether the
-		// consumer still exists, or recreates it.
 		p.resetOutstandingPulls()
 		p.retryTimer = time.After(pullRetryDelay)
 		return false

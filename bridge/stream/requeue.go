@@ -45,7 +45,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), s.deliveriesToRequeue)
 	requeued := s.deliveriesToRequeue
 	pullEnded := func() {}
-	if s.outstandingMessages > 0 {
+	if s.isAwaitingMessages() {
 		pullEnded = s.stream.abandonedPulls.add(s.consumer.Name)
 	}
 	s.requeueRefusedMessages()
@@ -57,7 +57,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	if s.OnStopped != nil {
 		s.OnStopped()
 	}
-	if !s.hasOpenPull() || !s.client.StartGoroutine(func() { s.requeueDeliveriesAfterStop(requeued, pullEnded) }) {
+	if !s.canStillReceive() || !s.client.StartGoroutine(func() { s.requeueDeliveriesAfterStop(requeued, pullEnded) }) {
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
 		pullEnded()
 	}
@@ -87,7 +87,7 @@ func (s *Subscription) requeueIfNoneInFlight() {
 	select {
 	case <-s.stop: // The subscription is stopping, and Stop will requeue the refused messages.
 	default:
-		if len(s.messages) == 0 && (s.outstandingMessages == 0 || s.lastPullWaitsForMessages) && !s.receiver.IsClosed() {
+		if len(s.messages) == 0 && !s.hasShortPull() && !s.receiver.IsClosed() {
 			s.requeueRefusedMessages()
 		}
 	}
@@ -99,7 +99,7 @@ func (s *Subscription) requeueIfNoneInFlight() {
 // maxPauseAfterAckTimeout. A client that has only skipped these messages is not paused.
 func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 	isBusy := s.AckTimeout.IsBusy != nil && s.AckTimeout.IsBusy()
-	if !isBusy && s.link == nil && s.outstandingMessages > 0 {
+	if !isBusy && s.link == nil && s.isAwaitingMessages() {
 		s.restartPulls()
 		s.requeueIfNoneInFlight()
 	}
@@ -118,17 +118,16 @@ func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 
 // restartPulls cancels the open pulls, and prepares a new inbox for the next pull.
 func (s *Subscription) restartPulls() {
-	if s.closePulls(); !s.hasOpenPull() {
+	if s.closePulls(); !s.canStillReceive() {
 		_ = s.openInbox() // openInbox fails only if the connection is closed.
 	}
 }
 
-// hasOpenPull reports whether the server may still have a pull of this subscription.
-func (s *Subscription) hasOpenPull() bool { return s.outstandingMessages > 0 || len(s.oldInboxes) > 0 }
+// canStillReceive reports whether a message may still arrive, for the latest pull or for one that seemed lost.
+func (s *Subscription) canStillReceive() bool { return s.isAwaitingMessages() || len(s.oldInboxes) > 0 }
 
 // closePulls cancels the subscription's open pull requests and closes their inboxes. A pull cannot be canceled while
-// any NATS client is subscribed to all subjects. In that case the inboxes stay open, and hasOpenPull keeps returning
-// true.
+// any NATS client is subscribed to all subjects. In that case the inboxes stay open, and canStillReceive stays true.
 func (s *Subscription) closePulls() {
 	if !s.client.cfg.Broker.ControlConn.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
@@ -145,8 +144,8 @@ func (s *Subscription) cancelPulls() error {
 	if err := s.awaitShortPull(); err != nil {
 		return err
 	}
-	hadOpenPull := s.hasOpenPull()
-	if hadOpenPull {
+	couldReceive := s.canStillReceive()
+	if couldReceive {
 		// The pull is canceled by unsubscribing from its inbox. Until that is done, keep this node from subscribing to
 		// all subjects. Such a subscription would match the inbox too, so the server would keep sending queue messages
 		// there.
@@ -163,17 +162,17 @@ func (s *Subscription) cancelPulls() error {
 		return err
 	}
 	s.receiveBufferedMessages()
-	if !hadOpenPull {
+	if !couldReceive {
 		return nil
 	}
 	// Request the consumer info only for its side effect: the server drops the pulls whose inbox is closed. Without the
 	// request, the server could try to deliver a requeued message to the closed inbox, and would then move that message
 	// behind the others.
 	_, err := s.client.cfg.Broker.ControlConn.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
-	if err == nil && s.outstandingMessages > 0 && time.Since(s.lastActivityAt) < maxDeliveryInFlightTime {
+	if err == nil && s.isAwaitingMessages() && time.Since(s.lastActivityAt) < maxDeliveryInFlightTime {
 		err = s.fetchUndelivered()
 	}
-	if err == nil && s.outstandingMessages > 0 {
+	if err == nil && s.isAwaitingMessages() {
 		// Check again for a subscription to all subjects, which a client may have created in the meantime. Such a
 		// subscription matches the closed inbox, so the server keeps the pull open. In that case, subscribe to the
 		// inbox again so that the pull's messages are not missed.
@@ -194,14 +193,13 @@ func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) 
 	s.oldInboxes = nil
 }
 
-// awaitShortPull receives messages until the open no-wait or lingering pull, if there is one, has ended. Such a pull
-// ends quickly by itself. Canceling it could break the order, because JetStream would redeliver its messages in flight
-// ahead of older messages that are requeued later.
+// awaitShortPull receives messages until the open short pull, if there is one, has ended. Canceling it could break the
+// order, because JetStream would redeliver its messages in flight ahead of older messages that are requeued later.
 func (s *Subscription) awaitShortPull() error {
 	s.receiveBufferedMessages()
 	timeout := time.NewTimer(fetchTimeout)
 	defer timeout.Stop()
-	for s.outstandingMessages > 0 && !s.lastPullWaitsForMessages {
+	for s.hasShortPull() {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
@@ -285,7 +283,7 @@ func (s *Subscription) fetchUndelivered() error {
 
 // requeueFetched adds a result of fetchAvailable to the messages to requeue.
 func (s *Subscription) requeueFetched(m *nats.Msg, info message.DeliveryInfo) {
-	s.messageSizeTracker.record(m.Size())
+	s.consumer.messageSizeTracker.record(m.Size())
 	s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
 }
 

@@ -47,8 +47,7 @@ func (s *Subscription) sendNextPull() {
 		return
 	}
 	t := &s.turn
-	hasOpenPull := s.outstandingMessages+s.outstandingBytes > 0
-	if !hasOpenPull {
+	if !s.hasOpenPull() {
 		s.mayLinger = s.shouldLinger() && t.member.startLingering()
 		defer s.endLingeringUnlessPulling()
 	}
@@ -58,7 +57,7 @@ func (s *Subscription) sendNextPull() {
 		s.pullLoop.sendNextPull()
 		return
 	}
-	if hasOpenPull {
+	if s.hasOpenPull() {
 		return
 	}
 	if t.share = t.member.batchShare(t.backlog); t.share == 0 {
@@ -68,7 +67,7 @@ func (s *Subscription) sendNextPull() {
 		s.hasBacklog = t.share > 1
 	}
 	s.pullLoop.sendNextPull()
-	if s.outstandingMessages > 0 {
+	if s.isAwaitingMessages() {
 		t.member.pulled(s.outstandingMessages)
 	} else {
 		t.member.stepOut()

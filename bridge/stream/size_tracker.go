@@ -9,23 +9,15 @@ const redeliverySizeMarginBytes = 64
 // sizeTracker estimates the size of the largest message that a consumer has recently delivered to this node. That
 // message may be requeued, so each pull request must have a byte limit large enough to receive it again.
 //
-// The estimate decays by 1/1024 with each message, so that one large message does not slow the consumer down forever. A
-// nil sizeTracker reports 0. A sizeTracker is safe for concurrent use.
+// The estimate decays by 1/1024 with each message, so that one large message does not slow the consumer down forever.
+// It stays 0 for an OrderedReader. A sizeTracker is safe for concurrent use.
 type sizeTracker struct{ estimatedLargestBytes atomic.Int64 }
 
 // largest returns the estimate in bytes.
-func (s *sizeTracker) largest() int {
-	if s == nil {
-		return 0
-	}
-	return int(s.estimatedLargestBytes.Load())
-}
+func (s *sizeTracker) largest() int { return int(s.estimatedLargestBytes.Load()) }
 
 // record adds the size of a delivered message, in bytes.
 func (s *sizeTracker) record(size int) {
-	if s == nil {
-		return
-	}
 	for {
 		old := s.estimatedLargestBytes.Load()
 		estimate := max(int64(size+redeliverySizeMarginBytes), old-old/1024)

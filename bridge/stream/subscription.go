@@ -215,7 +215,6 @@ type AckTimeoutPolicy struct {
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
-	s.messageSizeTracker = &c.messageSizeTracker
 	s.progress.reportedAt, s.progress.generation = time.Now(), s.client.cfg.Broker.ControlConn.ReconnectGeneration()
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/4, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
 	if err := s.openInbox(); err != nil {
@@ -364,8 +363,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		}
 		return
 	}
+	s.consumer.messageSizeTracker.record(m.Size())
 	s.countDelivery(m)
-	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
+	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.isAwaitingMessages()
 	s.turn.recordDelivery(info, s.lastActivityAt)
 	if s.member != nil && s.leaveToDispatcher(m, &info) {
 		return
@@ -463,7 +463,7 @@ func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	held, timedOut := s.receiver.CheckAckTimeouts(now)
 	conn, c := s.client.cfg.Broker.ControlConn, s.consumer
 	s.client.cfg.Broker.RecordConsumerUse(c.Source.Name, c.Name, c.inactiveThreshold)
-	if c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
+	if c.inactiveThreshold > 0 && !s.isAwaitingMessages() {
 		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
 		if conn.Publish(message.AckSubject(message.DeliveryInfo{Stream: c.Source.Name, Consumer: c.Name, DeliveryCount: 1}), progressPayload) != nil {
 			return held
@@ -475,7 +475,7 @@ func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 		s.lastProgressReportAt = now
 		// When a consumer is deleted, JetStream notifies only the clients that have a pull request open. This durable
 		// subscription may have none, so it checks periodically that its consumer still exists.
-		if s.outstandingMessages == 0 && !s.consumer.Created.IsZero() {
+		if !s.isAwaitingMessages() && !s.consumer.Created.IsZero() {
 			s.client.StartGoroutine(func() { s.checkConsumerExists(2) })
 		}
 		if s.reportProgress(held) != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// abandonedPulls tracks the pulls that stopped subscriptions of this node could not cancel (see hasCatchAllSubscriber).
+// abandonedPulls tracks the pulls that stopped subscriptions of this node could not cancel (see closePulls).
 // Such a pull takes the consumer's next message. The other subscriptions send no pull until that message has been
 // requeued, because later messages would overtake it. The zero value is ready to use, and is safe for concurrent use.
 type abandonedPulls struct {

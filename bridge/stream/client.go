@@ -76,10 +76,8 @@ type Client struct {
 	largePullSemaphore chan struct{} // semaphore for pulls without a byte limit
 	rotations          rotationTable // the order in which the subscriptions of each consumer pull
 
-	// wildcardSubscribeMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is
-	// canceled by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server
-	// would keep sending queue messages there. ListenOn takes the write lock, and cancelPulls holds the read lock
-	// across calls to NATS.
+	// wildcardSubscribeMu keeps this node from subscribing to all subjects while it cancels a pull; see
+	// hasCatchAllSubscriber. ListenOn takes the write lock, and cancelPulls holds the read lock across calls to NATS.
 	wildcardSubscribeMu         sync.RWMutex
 	unconfirmedWildcardSubCount atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 

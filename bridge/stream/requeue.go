@@ -31,11 +31,12 @@ const (
 	redeliveryMargin = 300 * time.Millisecond
 )
 
-// Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
-// The receiver must already refuse new messages. Stop calls takeUnacked once, after the last delivery, to get the
-// client's unacked messages.
+// Stop ends the subscription and requeues its messages. The receiver must already refuse new messages.
 //
-// If an open pull request cannot be canceled, a background goroutine requeues any messages that still arrive for it.
+// First the loop's goroutine closes the open pull (closePulls). The receiver refuses the messages that still arrive, so
+// they collect in deliveriesToRequeue. Stop then calls takeUnacked once, to get the messages that the receiver had
+// accepted, and nacks both groups together, in stream order (Client.Requeue). If the pull could not be closed, it is
+// abandoned: requeueDeliveriesAfterStop requeues its messages later.
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
@@ -64,7 +65,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 }
 
 // requeueUnseen adds a message that has not reached the client to the messages to requeue. unseenCount is how many
-// earlier deliveries did not reach a client either.
+// earlier deliveries did not reach a client either. This node does not flag a redelivery if all of them were unseen.
 func (s *Subscription) requeueUnseen(m *nats.Msg, info message.DeliveryInfo, unseenCount uint64) {
 	d := newDelivery(m, info)
 	d.subscription, d.unseenCount = s, unseenCount+1
@@ -126,8 +127,8 @@ func (s *Subscription) restartPulls() {
 // canStillReceive reports whether a message may still arrive, for the latest pull or for one that seemed lost.
 func (s *Subscription) canStillReceive() bool { return s.isAwaitingMessages() || len(s.oldInboxes) > 0 }
 
-// closePulls cancels the subscription's open pull requests and closes their inboxes. A pull cannot be canceled while
-// any NATS client is subscribed to all subjects. In that case the inboxes stay open, and canStillReceive stays true.
+// closePulls ends the subscription's open pulls and closes their inboxes. canStillReceive stays true if that fails,
+// because NATS does not respond or a client is subscribed to all subjects (see hasCatchAllSubscriber).
 func (s *Subscription) closePulls() {
 	if !s.client.cfg.Broker.ControlConn.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
@@ -146,9 +147,6 @@ func (s *Subscription) cancelPulls() error {
 	}
 	couldReceive := s.canStillReceive()
 	if couldReceive {
-		// The pull is canceled by unsubscribing from its inbox. Until that is done, keep this node from subscribing to
-		// all subjects. Such a subscription would match the inbox too, so the server would keep sending queue messages
-		// there.
 		s.client.wildcardSubscribeMu.RLock()
 		defer s.client.wildcardSubscribeMu.RUnlock()
 		if hasCatchAllSub, err := s.client.hasCatchAllSubscriber(); err != nil || hasCatchAllSub {
@@ -173,9 +171,7 @@ func (s *Subscription) cancelPulls() error {
 		err = s.fetchUndelivered()
 	}
 	if err == nil && s.isAwaitingMessages() {
-		// Check again for a subscription to all subjects, which a client may have created in the meantime. Such a
-		// subscription matches the closed inbox, so the server keeps the pull open. In that case, subscribe to the
-		// inbox again so that the pull's messages are not missed.
+		// A client may have subscribed to all subjects meanwhile, which keeps the pull open. If so, reopen the inbox.
 		if hasCatchAllSub, _ := s.client.hasCatchAllSubscriber(); hasCatchAllSub {
 			s.sub, err = s.client.cfg.Broker.ControlConn.ChanSubscribe(s.inbox, s.messages)
 			return err
@@ -212,9 +208,7 @@ func (s *Subscription) awaitShortPull() error {
 
 // ListenOn subscribes to subject with nc.SubscribeConfirmed. Use it for subjects that may start with a wildcard.
 //
-// Such a subject can match the inbox of a pull request that is being canceled, and the server would then keep sending
-// queue messages to that inbox. If nc is the connection for wildcard subscriptions, ListenOn therefore first waits for
-// running cancellations to finish.
+// If nc is the connection for wildcard subscriptions, ListenOn first waits until no pull is being canceled.
 func (c *Client) ListenOn(nc *broker.Conn, subject, queueGroup string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.WildcardConn {
 		return nc.SubscribeConfirmed(subject, queueGroup, handler, onReady)

@@ -175,9 +175,8 @@ type Subscription struct {
 	lastProgressReportAt time.Time
 	encodeBuf            []byte
 	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
-	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
-	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
-	// requeued.
+	// receiverFull is true from when the receiver refuses a message, because it is full or closed, until the requeue.
+	// Meanwhile, later messages are not offered to the receiver either, because they would overtake the refused one.
 	receiverFull bool
 	turn         turnState
 	dispatchState
@@ -240,6 +239,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	return s, nil
 }
 
+// run closes the open pull when the loop ends. Stop waits for that.
 func (s *Subscription) run() {
 	defer close(s.done)
 	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
@@ -378,8 +378,6 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		storeMax(&s.consumer.highestSequence, info.Sequence)
 	} else {
 		s.requeueUnseen(m, info, unseenCount)
-		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
-		// is requeued.
 		s.receiverFull = true
 	}
 }

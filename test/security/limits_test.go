@@ -385,6 +385,7 @@ func timeLimitCases() []limitCase {
 		}},
 		{"write_stall", func(l *connector.Limits) { l.Body, l.WriteStall = 64<<10, 3*time.Second }, func(srv *server, c *rig.Client) {
 			floodSubscriber(srv, c, 100).ExpectIdle()
+			bubble.Settle() // The publisher's receipt does not show that the messages have reached the subscriber's outbox.
 			c.SendCommand("DISCONNECT")
 			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
 			bubble.Settle()

@@ -3,8 +3,8 @@
 // configured.
 //
 // A node has one [Client], which holds the shared state and owns the goroutines, and one [Stream] for each stream that
-// it uses. Start with client.go and stream.go. config.go has the settings that all streams share, and binding.go finds
-// the streams and consumers of destinations.bindings.
+// it uses. Start with client.go and stream.go, or with subscription.go and requeue.go for a delivery. config.go has the
+// settings that all streams share, and binding.go finds the streams and consumers of destinations.bindings.
 //
 // # Publishing
 //

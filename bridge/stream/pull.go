@@ -211,8 +211,8 @@ func (p *pullLoop) receiveBurst(handler pullHandler) {
 	}
 }
 
-// Halt asks the loop to stop pulling and returns immediately. Messages in flight are still delivered. The caller must
-// also call Stop.
+// Halt asks the loop to stop pulling and returns immediately. Messages in flight are still offered to the receiver,
+// which refuses them if it is closed. The caller must also call Stop.
 func (p *pullLoop) Halt() { p.stopOnce.Do(func() { close(p.stop) }) }
 
 // Halted returns a channel that is closed when the loop has exited after Halt.

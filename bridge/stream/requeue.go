@@ -130,7 +130,7 @@ func (s *Subscription) canStillReceive() bool { return s.isAwaitingMessages() ||
 // closePulls ends the subscription's open pulls and closes their inboxes. canStillReceive stays true if that fails,
 // because NATS does not respond or a client is subscribed to all subjects (see hasCatchAllSubscriber).
 func (s *Subscription) closePulls() {
-	if !s.client.cfg.Broker.ControlConn.IsConnected() { // No messages are in flight while the connection is down.
+	if !s.client.cfg.Broker.ControlConn.IsConnected() { // Messages that were in flight are lost until the ack wait ends.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
 		s.receiveBufferedMessages()
 		s.resetOutstandingPulls()

@@ -2,7 +2,7 @@
 # make test           the tests of the packages and the conformance scripts; needs only Go. With RACE=1, as in CI, the
 #                     tests of bridge and connector run with the race detector.
 # make end-to-end     the tests of the whole server: commands, security, messaging, virtual hosts, deployment files,
-#                     the cluster, and a short fault test
+#                     the cluster, the defects of nats-server, and a short fault test
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
 # make faults         the fault and crash tests (about 35 minutes). Run it after a change to delivery or storage. A
 #                     failure means a broken promise, and leaves its seed, logs and data in .build/failures.
@@ -79,7 +79,7 @@ LONGTEST = TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m
 WITH_RACE    := ./connector/... ./bridge/... ./test/gateway
 WITHOUT_RACE := ./test/conformance ./authz/... ./cmd/natstomp/internal/... ./policies/... ./router/... ./test
 END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging ./cmd/natstomp ./test/deploy ./test/field \
-	./test/external ./test/soak ./test/fixture/... ./test/peers ./examples/...
+	./test/external ./test/natsserver ./test/soak ./test/fixture/... ./test/peers ./examples/...
 # These tests of test/conformance run altered or generated scripts, and belong to make end-to-end.
 DERIVED_SCRIPTS := Test(ConformanceInHost|SupportedHeadersTakeEffect|HeaderRows)
 # These tests always run without the race detector. They count allocations, keep one goroutine busy, move many
@@ -155,7 +155,8 @@ deploy-test: binary
 	$(GOTEST) -v -timeout 0 -run '^TestDeploy$$/$(PART)' ./test/deploy -helm helm -deploy
 
 upgrade-check: binary
-	$(LONGTEST) ./bridge/... ./cmd/natstomp ./test/messaging ./test/cluster ./test/external ./test/soak
+	$(LONGTEST) ./test/natsserver ./bridge/... ./cmd/natstomp ./test/messaging ./test/cluster ./test/external ./test/soak
+	$(LONGTEST) -run '^TestCrashWhileCreatingAndDeleting$$' ./test/operate
 	$(MAKE) powercut
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.

@@ -110,6 +110,13 @@ func checkImport(name, importPath string) error {
 		return errors.New("cgo is not allowed")
 	}
 	pkg := path.Dir(name)
+	firstPathElement, _, _ := strings.Cut(importPath, "/")
+	if !strings.Contains(firstPathElement, ".") {
+		return nil // A path without a domain name belongs to the standard library, which is always allowed.
+	}
+	if pkg == "test/natsserver" && !isWithin(importPath, "github.com/nats-io") {
+		return fmt.Errorf("the tests in %s are bug reports for nats-server, and cannot import %s", pkg, importPath)
+	}
 	if strings.HasSuffix(name, "_test.go") || !isProduct(pkg) {
 		return nil
 	}
@@ -118,9 +125,6 @@ func checkImport(name, importPath string) error {
 			return fmt.Errorf("layers does not let %s import %s", pkg, localPackage)
 		}
 		return nil
-	}
-	if firstPathElement, _, _ := strings.Cut(importPath, "/"); !strings.Contains(firstPathElement, ".") {
-		return nil // A path without a domain name belongs to the standard library, which is always allowed.
 	}
 	library := ""
 	for candidate := range importersByLibrary {
@@ -188,6 +192,7 @@ func TestImportRules(t *testing.T) {
 		{"cmd/natstomp/internal/cli/a.go", "github.com/spf13/cobra", true},
 		{"cmd/natstomp/internal/cli/a.go", "golang.org/x/terminal", false},
 		{"test/interop/a.go", "github.com/go-stomp/stomp/v3", true},
+		{"test/natsserver/a_test.go", module + "/test/fixture/poll", false},
 	} {
 		if err := checkImport(tt.file, tt.imported); (err == nil) != tt.allowed {
 			t.Errorf("%s imports %s: got %v, want allowed = %v", tt.file, tt.imported, err, tt.allowed)

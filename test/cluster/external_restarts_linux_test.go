@@ -21,7 +21,7 @@ const holdTime = 25 * time.Second
 
 // TestExternalRestarts gives three external NATS servers 20 rolling restarts and 20 kills, while queues have delayed,
 // retried and unacked messages. None may be lost, and no client may be disconnected. The idle queues slow down the
-// start of a server, which provokes the defect that TestServerLosesUnackedMessages in test/external shows.
+// start of a server, which provokes the defect that TestServerLosesUnackedMessages in test/natsserver shows.
 func TestExternalRestarts(t *testing.T) {
 	tier.Long(t)
 	servers := testserver.StartNATSCluster(t)

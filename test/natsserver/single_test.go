@@ -1,0 +1,112 @@
+package natsserver
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// TestInterruptedUpdateHidesStream updates a stream while meta.sum cannot be written, and restarts the server. A crash
+// between the writes of meta.inf and meta.sum leaves the same files.
+//
+// Expected: the stream is recovered. Actual: the server ignores it, because the checksum does not match.
+func TestInterruptedUpdateHidesStream(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{})
+	n.createStream(jetstream.StreamConfig{Name: "S"})
+	check(t, os.Mkdir(n.streamFile("meta.sum.tmp"), 0o700))
+	if _, err := n.js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "S", MaxMsgs: 7}); err == nil {
+		t.Fatal("the update succeeded; block the temporary file that this version uses")
+	}
+	check(t, os.Remove(n.streamFile("meta.sum.tmp")))
+	n.stop()
+	n.start()
+	_, err := n.js.Stream(t.Context(), "S")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.RepairConfigChecksums can be removed")
+}
+
+// TestFailedUpdateIsApplied updates a stream while meta.inf cannot be written, as on a full disk.
+//
+// Expected: the update fails, and the stream keeps its configuration. Actual: the update fails, but the stream has the
+// new configuration until the next restart. A client that compares configurations does not repeat the update.
+func TestFailedUpdateIsApplied(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{})
+	s := n.createStream(jetstream.StreamConfig{Name: "S"})
+	check(t, os.Mkdir(n.streamFile("meta.inf.tmp"), 0o700))
+	check(t, os.Mkdir(n.streamFile("meta.inf.new.tmp"), 0o700)) // 2.15.4 uses this name.
+	if _, err := n.js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "S", MaxMsgs: 7}); err == nil {
+		t.Fatal("the update succeeded; block the temporary file that this version uses")
+	}
+	info, err := s.Info(t.Context())
+	check(t, err)
+	expectDefect(t, info.Config.MaxMsgs == 7, notFixed, "cluster.Locker.HasFailedUpdate can be removed")
+}
+
+// TestKeyChangeHidesUnusedStream creates an encrypted stream, and restarts the server with a new key and prev_key.
+//
+// Expected: the stream is converted. Actual: the server cannot convert an empty block, and starts without the stream.
+func TestKeyChangeHidesUnusedStream(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{JetStreamKey: "old"})
+	n.createStream(jetstream.StreamConfig{Name: "S"})
+	n.stop()
+	n.opts.JetStreamKey, n.opts.JetStreamOldKey = "new", "old"
+	n.start()
+	_, err := n.js.Stream(t.Context(), "S")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4",
+		"prev_key could be allowed again, if the conversion also survives a crash (see broker.checkEncryptionKey)")
+}
+
+// TestDeletedMessageReturns deletes the second message of block 1 while block 2 is the last. It then starts
+// block 3, deletes both messages of block 2, and crashes the server.
+//
+// Expected: all three messages stay deleted. Actual: the last is back. The server keeps the file of block 2 for the
+// tombstone in it, but writes no tombstone for the message that empties a block.
+func TestDeletedMessageReturns(t *testing.T) {
+	t.Parallel()
+	const size = 12_000 // With this MaxBytes, a block has 32,000 bytes, and holds two messages.
+	n := startServer(t, server.Options{})
+	s := n.createStream(jetstream.StreamConfig{Name: "S", MaxBytes: 100_000})
+	n.publish(3, size)
+	check(t, s.DeleteMsg(t.Context(), 2))
+	n.publish(2, size)
+	check(t, s.DeleteMsg(t.Context(), 3))
+	check(t, s.DeleteMsg(t.Context(), 4))
+	_, err := os.Stat(n.streamFile("msgs/3.blk"))
+	check(t, err)
+	n.crash()
+	n.start()
+	s, err = n.js.Stream(t.Context(), "S")
+	check(t, err)
+	_, err = s.GetMsg(t.Context(), 4)
+	expectDefect(t, !is(t, err, jetstream.ErrMsgNotFound), "2.15.4",
+		"transaction.finishedList must stay, for external servers and because a power cut can undo a deletion too")
+}
+
+// TestPurgeForgetsNak acks message 1, naks message 2, purges their subject below 2, and pulls.
+//
+// Expected: message 2 is redelivered. Actual: message 3 arrives. Message 2 returns only after AckWait.
+func TestPurgeForgetsNak(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{})
+	s := n.createStream(jetstream.StreamConfig{Name: "S"})
+	n.publish(3, 0)
+	c, err := s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "C", AckWait: time.Hour})
+	check(t, err)
+	for _, response := range []string{"+ACK", "-NAK"} {
+		m, err := c.Next()
+		check(t, err)
+		_, err = n.js.Conn().Request(m.Reply(), []byte(response), time.Minute)
+		check(t, err)
+	}
+	check(t, s.Purge(t.Context(), jetstream.WithPurgeSubject("S"), jetstream.WithPurgeSequence(2)))
+	m, err := c.Next()
+	check(t, err)
+	metadata, err := m.Metadata()
+	check(t, err)
+	expectDefect(t, metadata.Sequence.Stream != 2, "2.15.4", "storedtopic.consumerActivity must stay for older external servers")
+}

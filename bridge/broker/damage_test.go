@@ -64,6 +64,21 @@ func TestAwaitFailure(t *testing.T) {
 	}
 }
 
+// TestWriteErrorIsNoticed lets the server fail to remove a block. It reports only in its log that it has given up the
+// stream.
+func TestWriteErrorIsNoticed(t *testing.T) {
+	t.Parallel()
+	cfg := diskConfig(t, config.DurabilityOS)
+	b, block := startWithStream(t, cfg), filepath.Join(streamDir(cfg, "S"), "msgs", "1.blk")
+	s, err := b.JS.Stream(t.Context(), "S")
+	if err := errors.Join(err, publish(b, "s", nil), os.Remove(block), os.MkdirAll(filepath.Join(block, "x"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.DeleteMsg(t.Context(), 1); err == nil || !broker.HasLoggedDiskFailure(b) {
+		t.Errorf("got %v, want an error that is also recognized in the log", err)
+	}
+}
+
 // TestInterruptedStreamUpdate restarts a single node that has written the new configurations of a stream and a
 // consumer, but not their checksums. The stream must keep its messages and its consumer.
 func TestInterruptedStreamUpdate(t *testing.T) {

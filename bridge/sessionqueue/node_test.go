@@ -32,8 +32,13 @@ type testNode struct {
 
 func newTestNode(t *testing.T, nodeConfig Config) testNode {
 	t.Helper()
+	return newTestNodeWithDurability(t, nodeConfig, config.DurabilityMemory)
+}
+
+func newTestNodeWithDurability(t *testing.T, nodeConfig Config, durability string) testNode {
+	t.Helper()
 	t.Parallel()
-	b, log := brokertest.Start(t, config.DurabilityMemory), slog.New(slog.DiscardHandler)
+	b, log := brokertest.Start(t, durability), slog.New(slog.DiscardHandler)
 	streams := stream.New(stream.Config{Broker: b, Logger: log, AuditLogger: log, PublishTimeout: poll.Timeout, OnDataLoss: func(string) {}})
 	t.Cleanup(streams.Stop)
 	nodeConfig.IsEnabled = true
@@ -306,4 +311,16 @@ func TestNumberOfNamesIsLimited(t *testing.T) {
 	expect("c", ErrFull)
 	expect("a", nil)
 	expect("subscribed", nil)
+}
+
+// TestAckOfDroppedMessage depends on the text with which a file store refuses to delete a missing message.
+func TestAckOfDroppedMessage(t *testing.T) {
+	n := newTestNodeWithDurability(t, Config{MaxLength: 1, DropsOldest: true, MaxBytes: 1 << 20}, config.DurabilityOS)
+	r, _ := n.subscribe("a")
+	n.store("a", "1")
+	n.handleCopy(<-n.copies)
+	dropped := r.expect("1")
+	n.store("a", "2")
+	n.ack(dropped...)
+	n.expectLength("a", 1)
 }

@@ -106,7 +106,7 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 		return r.deleteExisting(s)
 	})
 	// The streams are restored one at a time. At the start of a restore, nats-server 2.15 reads its list of streams
-	// without a lock, and can crash if another stream is created or deleted at that moment.
+	// without a lock, and can crash if another stream is created or deleted at that moment. No test can time that.
 	for i := 0; i < len(queues) && err == nil; i++ {
 		if err = r.deleteExisting(queues[i]); err == nil {
 			err = r.restoreStream(ctx, queues[i])

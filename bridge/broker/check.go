@@ -56,8 +56,8 @@ func (noDialer) Dial(string, string) (net.Conn, error) { return nil, errNotDiale
 const changeKeyAdvice = `to add, change or remove a key or to change the cipher, run "natstomp backup" with the old settings, ` +
 	`start with the new settings and an empty data directory, and run "natstomp restore"`
 
-// checkEncryptionKey returns an error if the server would ignore or convert a stream in the store directory. It
-// converts files in place, so a crash during that start would destroy messages.
+// checkEncryptionKey returns an error if the server would ignore or convert a stream. It converts files in place, so a
+// crash during that start would destroy messages. See also TestKeyChangeHidesUnusedStream in test/natsserver.
 func (b *Broker) checkEncryptionKey(opts *server.Options) error {
 	// The server reads a key from a TPM only when it starts, and another version may use the key differently.
 	e := nodestore.Encryption{IsEnabled: opts.JetStreamKey != "" || opts.JetStreamTpm.KeysFile != "", UsesAES: opts.JetStreamCipher == server.AES}

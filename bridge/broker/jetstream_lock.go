@@ -10,7 +10,7 @@ import (
 
 // lockedJetStream wraps the JetStream API of the embedded server, for three purposes:
 //   - It prevents a consumer from being created while its stream is being updated. In nats-server 2.15, these two
-//     operations have a data race on the stream's configuration.
+//     operations have a data race on the stream's configuration. No test can provoke it reliably.
 //   - It waits until new streams and durable consumers are on disk, so that they are as durable as messages.
 //   - It reports the deletion of a stream, so that the removal of its files is expected.
 type lockedJetStream struct {

@@ -44,7 +44,7 @@ func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamCha
 }
 
 // HasFailedUpdate reports whether this node's last update of a stream has failed. The configuration that NATS reports
-// may then be lost in a restart, because nats-server applies an update even if it cannot write it to disk.
+// may then be lost in a restart, because the server applies it anyway (TestFailedUpdateIsApplied in test/natsserver).
 func (l *Locker) HasFailedUpdate(name string) bool {
 	_, ok := l.failedUpdates.Load(name)
 	return ok

@@ -21,8 +21,8 @@ const recentAckAge = 250 * time.Millisecond
 var errListChanged = errors.New("the list has changed, or the servers disagree about it")
 
 // consumerActivity says how likely a subscription is to have requeued messages. A purge makes JetStream forget that
-// messages were requeued, in every consumer whose filter overlaps the purge. They then return only after the ack wait,
-// behind newer messages. JetStream does not report which unacked messages are requeued.
+// messages were requeued, in every consumer whose filter overlaps the purge (see TestPurgeForgetsNak in
+// test/natsserver). JetStream does not report which unacked messages are requeued.
 type consumerActivity int
 
 const (

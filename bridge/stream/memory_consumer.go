@@ -15,7 +15,7 @@ import (
 )
 
 // On external NATS, a replicated queue has its consumer in memory, because a restarted server can lose messages through
-// a consumer's file (see nodestore.DiscardConsumerStates). If a majority of the servers restart, such a consumer
+// a consumer's file (see TestServerLosesUnackedMessages). If a majority of the servers restart, such a consumer
 // forgets some or all of its deliveries. It repeats them with the count 1, and until then ignores their acks.
 //
 // JetStream does not report that loss, but it always comes with an election. Each election therefore counts as one.

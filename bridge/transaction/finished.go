@@ -21,9 +21,9 @@ const maxFinishedRanges = 500
 // finishedSubject is the subject of the finished list in the redo stream. Only its last message counts.
 var finishedSubject = stream.DedupMarkerSubject(redoStreamName, "finished")
 
-// finishedList names the records that must never be applied again. It is needed because a crash of nats-server can
-// bring back deleted messages, and a record without its markers looks unfinished. All nodes share one list. Its JSON
-// form is part of the storage format.
+// finishedList names the records that must never be applied again. A crash of nats-server can bring back deleted
+// messages (see TestDeletedMessageReturns in test/natsserver), and a record without its markers looks unfinished. All
+// nodes share one list. Its JSON form is part of the storage format.
 type finishedList []idRange
 
 // idRange is a series of consecutive record IDs of one process.

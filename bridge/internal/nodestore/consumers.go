@@ -29,9 +29,8 @@ type groupDescription struct {
 // DiscardConsumerStates deletes the state files of the replicated JetStream consumers in the data directory dir. NATS
 // then rebuilds each state from the consumer's Raft snapshot and log. Call it before the NATS server starts.
 //
-// This works around a defect of nats-server 2.15. A starting server adjusts the state from the file before it joins the
-// consumer's Raft group. It can then reject the leader's snapshot as outdated, and regard the messages that were
-// delivered in its absence as acknowledged. If it becomes the leader, those messages are deleted.
+// With the file, a starting server can regard the messages that were delivered in its absence as acknowledged. See
+// TestServerLosesUnackedMessages in test/natsserver.
 //
 // A durable subscription in a restored stream keeps its file until it has a Raft snapshot, because the initial state of
 // a restored consumer is not in its log. The consumer of a queue is never restored.

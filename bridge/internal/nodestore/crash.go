@@ -26,7 +26,8 @@ func PrepareAfterCrash(dir string) (endKnownSinceByStream map[string]time.Time, 
 		if strings.HasPrefix(filepath.Base(streamDir), ".") { // The server was deleting the stream.
 			continue
 		}
-		// A saved expiry time would delete the next message with its sequence. The server rebuilds the list.
+		// A saved expiry time would delete the next message with its sequence (see
+		// TestReusedSequenceDoesNotExpire). The server rebuilds the list.
 		if err := os.RemoveAll(expiryTimesPath(streamDir)); err != nil {
 			return nil, err
 		}
@@ -63,7 +64,7 @@ func endsWithMessage(streamDir string, numbers []int) bool {
 
 // removeIndexOfEmptyBlock works around a defect of nats-server 2.15. The server trusts an index if the newest block
 // ends with the checksum that the index has saved, which is zero for an empty block. A power cut can leave zeros at the
-// end of a block, and the server would then ignore all its messages.
+// end of a block, and the server would then ignore all its messages. See TestBlockThatEndsWithZeros.
 func removeIndexOfEmptyBlock(storeDir string) error {
 	index, _ := os.ReadFile(indexPath(storeDir)) // The server rebuilds an index that it cannot read.
 	numbers := blockNumbers(storeDir)

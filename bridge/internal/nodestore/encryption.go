@@ -67,7 +67,7 @@ func hasEncryptedDescription(dir string) bool {
 }
 
 // CheckEncryptedConsumers returns an error if an encrypted consumer in the data directory dir has a file that is
-// shorter than its nonce. nats-server 2.15 panics when it reads such a file.
+// shorter than its nonce. nats-server 2.15 panics when it reads such a file. No test shows that, since it would crash.
 func CheckEncryptedConsumers(dir string) error {
 	for _, streamDir := range storeDirs(dir) {
 		for _, path := range subdirs(filepath.Join(streamDir, "obs")) {

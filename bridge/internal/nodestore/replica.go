@@ -25,18 +25,17 @@ const catchUpFile = "natstomp-catch-up"
 // It deletes an index that promises more than the blocks hold. The server trusts the index, so it would not fetch the
 // missing end of the stream from the leader. It would also count missing messages, so that the replicas look equal.
 //
-// It also deletes an index that is newer than the Raft snapshot, because of a defect of nats-server 2.15. With an
-// index, the server ignores the blocks that hold only deletions. They then survive when it cuts the stream back to the
-// snapshot. After the next crash, it loads them out of order, and cannot find the messages that it has stored again.
+// It also deletes an index that is newer than the Raft snapshot. With an index, nats-server 2.15.3 ignores the blocks
+// that hold only deletions. They then survive when it cuts the stream back to the snapshot, and the next crash loads
+// them out of order. See TestCrashWithCurrentIndex in test/external.
 //
 // It deletes the list of expiry times too, which the server then rebuilds. The recovery from one crash can discard the
-// record that a message has expired. The next crash brings that message back, and the saved list no longer has it.
+// record that a message has expired. The next crash brings that message back, and the saved list no longer has it. See
+// TestCrashTwiceWithExpiredMessages in test/external.
 //
-// It also works around a defect of nats-server 2.15. When the last message of a stream is consumed, the server deletes
-// the block, and notes the sequence in a new block that it syncs only later. After a power cut, the stream then ends
-// before its Raft snapshot, and the replica waits for a leader to send the rest. If that happens to all replicas, none
-// can become the leader. prepareReplica therefore writes the note again. With cluster.allow_damaged_data, it does so
-// whatever the reason for the missing end.
+// A power cut can lose the tombstone that holds the last sequence of an emptied stream, which then finds no leader (see
+// TestEmptiedStreamFindsNoLeader in test/natsserver). prepareReplica writes it again. With cluster.allow_damaged_data,
+// it does so whatever the reason for the missing end.
 func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
 	snap, isReplicated := c.snapshotByStreamDir[storeDir]
 	outdatedPaths := []string{expiryTimesPath(storeDir)}

@@ -173,12 +173,13 @@ func TestDocumentedDefaults(t *testing.T) {
 	}
 }
 
-// TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md exist. In a table row,
-// a file name without a directory refers to the directory of the path before it.
+// TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md and
+// docs/nats-server.md exist. In a table row, a file name without a directory refers to the directory of the path before
+// it.
 func TestArchitecturePagePaths(t *testing.T) {
 	pathPattern := regexp.MustCompile("`((?:authz|bridge|cmd|connector|router|test)/[\\w./]*|\\w+\\.(?:go|js|yaml))`")
 	pathCount := 0
-	for line := range strings.Lines(readFile(t, "../docs/architecture.md")) {
+	for line := range strings.Lines(readFile(t, "../docs/architecture.md") + readFile(t, "../docs/nats-server.md")) {
 		dir := ""
 		for _, m := range pathPattern.FindAllStringSubmatch(line, -1) {
 			path := m[1]
@@ -198,5 +199,31 @@ func TestArchitecturePagePaths(t *testing.T) {
 	}
 	if pathCount == 0 {
 		t.Fatal("the page names no paths")
+	}
+}
+
+// TestAssumptionsNameTests checks that the tests on docs/nats-server.md exist, that each row ends with a test or a
+// reason, and that the page lists all tests of test/natsserver.
+func TestAssumptionsNameTests(t *testing.T) {
+	page, existing := readFile(t, "../docs/nats-server.md"), map[string]bool{}
+	declaration := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
+	for _, path := range repositoryFiles(t, ".go") {
+		for _, m := range declaration.FindAllStringSubmatch(readFile(t, path), -1) {
+			existing[m[1]] = true
+			if strings.HasPrefix(path, "../test/natsserver/") && !strings.Contains(page, "`"+m[1]+"`") {
+				t.Errorf("the page lacks %s", m[1])
+			}
+		}
+	}
+	for _, m := range regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(page, -1) {
+		if !existing[m[1]] {
+			t.Errorf("%s does not exist", m[1])
+		}
+	}
+	lastCell := regexp.MustCompile("\\| (Test|`Test\\w+`[^|]*|None: [^|]+) \\|\n")
+	for line := range strings.Lines(page) {
+		if strings.HasPrefix(line, "| ") && !lastCell.MatchString(line) {
+			t.Errorf("this row ends with neither a test nor \"None: \" and a reason: %s", line)
+		}
 	}
 }

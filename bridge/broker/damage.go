@@ -162,7 +162,7 @@ func (b *Broker) checkFailure() error {
 			return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%w); "+
 				"free up space or repair the disk, then restart the node", *failure)
 		}
-		if errors.Is(*failure, syscall.ENOSPC) && b.disk != nil && b.disk.checkFreeSpace() == nil {
+		if strings.Contains((*failure).Error(), syscall.ENOSPC.Error()) && b.disk != nil && b.disk.checkFreeSpace() == nil {
 			return fmt.Errorf("the embedded NATS server stopped a stream while the disk was full (%w); "+
 				"there is space again, so restart the node", *failure)
 		}
@@ -174,9 +174,10 @@ func (b *Broker) checkFailure() error {
 	return nil
 }
 
-// isDiskFailure reports whether an error in the server's log says that a system call has failed, and that the server no
-// longer writes to a stream, a consumer or a Raft log. A missing file only means that the stream is being deleted.
+// isDiskFailure reports whether the server has logged that it gave up a stream, a consumer or a Raft log after a failed
+// system call. Errors about opening a block have only the call's text. A missing file means that a deletion is running.
 func isDiskFailure(format string, err error) bool {
-	var errno syscall.Errno
-	return strings.Contains(strings.ToLower(format), "critical write error") && errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist)
+	return err != nil && strings.Contains(strings.ToLower(format), "critical write error") &&
+		(errors.As(err, new(syscall.Errno)) || strings.Contains(err.Error(), " msg block file")) &&
+		!errors.Is(err, fs.ErrNotExist) && !strings.HasSuffix(err.Error(), syscall.ENOENT.Error())
 }

@@ -4,7 +4,7 @@
 # make end-to-end     the tests of the whole server: commands, security, messaging, virtual hosts, deployment files,
 #                     the cluster, the defects of nats-server, and a short fault test
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
-# make faults         the fault and crash tests (about 35 minutes). Run it after a change to delivery or storage. A
+# make faults         the fault and crash tests (about 30 minutes). Run it after a change to delivery or storage. A
 #                     failure means a broken promise, and leaves its seed, logs and data in .build/failures.
 # make matrix         all other tests at full size: all STOMP versions, transports, deployments and clients, and the
 #                     soak tests. It downloads and tests the oldest supported nats-server too. It then runs

@@ -26,6 +26,10 @@ jobs:
           cache: false
       - run: sudo apt-get update && sudo apt-get install -y e2fsprogs xfsprogs
       - run: go get github.com/nats-io/nats-server/v2@latest && go mod tidy && git diff go.mod
+      # natstomp relies on the internals only of the versions in this list.
+      - run: |
+          version=$(go list -m -f '{{.Version}}' github.com/nats-io/nats-server/v2)
+          sed -i "/^var verifiedServerVersions/s/}/, \"${version#v}\"}/" bridge/broker/server_version.go
       - run: sudo env "PATH=$PATH" make upgrade-check
       # An archive keeps the names and the times of the files.
       - if: failure()

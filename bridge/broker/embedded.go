@@ -87,7 +87,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
 	}
 	if err == nil {
-		err = nodestore.PrepareForServer(dir, b.serverVersion, b.log)
+		err = nodestore.PrepareForServer(dir, b.serverVersion, verifiedServerVersions, b.log)
 	}
 	return opts, err
 }

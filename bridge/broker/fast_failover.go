@@ -55,8 +55,8 @@ func (b *Broker) replaceLeaders(lostNames, reachableNames []string) {
 // stepDown gives up the leadership of all Raft groups, after this node has lost the majority. nats-server
 // would need 10 to 20 s.
 //
-// An isolated leader keeps appending entries that cannot be committed. When it rejoins, nats-server 2.15.3 can need 2 s
-// to remove each of them, and the replica stays behind for that long.
+// An isolated leader keeps appending entries that cannot be committed, and stays behind while it removes them later.
+// See TestUncommittedEntriesAreRemovedSlowly in test/natsserver.
 func (b *Broker) stepDown() {
 	b.forEachRaftGroup(func(node server.RaftNode, _ server.RaftzGroup) {
 		_ = node.StepDown() // It fails only if this node is not the leader.

@@ -17,18 +17,16 @@ import (
 // host application's go.mod can select another one. See docs/nats-server.md before you add a version.
 var verifiedServerVersions = []string{"2.15.3", "2.15.4"}
 
-// clusterServerVersions is the prefix of the versions with which a cluster node starts. With other versions, a node is
-// safe neither with the workarounds of package nodestore nor without them.
-const clusterServerVersions = "2.15."
-
 func (b *Broker) hasVerifiedServer() bool {
 	return slices.Contains(verifiedServerVersions, b.serverVersion)
 }
 
-// checkServerVersion logs a warning for a version that is not verified, or returns an error if it must not be used.
+// checkServerVersion logs a warning for a version that is not verified, or returns an error. With another minor
+// version, a cluster node is safe neither with the workarounds of package nodestore nor without them.
 func (b *Broker) checkServerVersion(isCluster bool) error {
 	verified := strings.Join(verifiedServerVersions, " or ")
-	if isCluster && !strings.HasPrefix(b.serverVersion, clusterServerVersions) {
+	minorPrefix := strings.TrimRight(b.serverVersion, "0123456789")
+	if isCluster && !slices.ContainsFunc(verifiedServerVersions, func(v string) bool { return strings.HasPrefix(v, minorPrefix) }) {
 		return fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified)
 	}
 	if !b.hasVerifiedServer() {

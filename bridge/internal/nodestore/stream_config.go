@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
@@ -22,11 +23,12 @@ func lastServerVersion(dir string) string {
 // node, it first repairs the checksums for which the server would ignore a stream or consumer. A cluster node has the
 // configurations in its Raft log.
 //
-// Version 2.15.3 replaces a configuration and its checksum one after the other, and a crash or a full disk can come in
-// between. Version 2.15.4 needs the checksum to complete such an update, but a power cut can still leave it empty.
-func PrepareForServer(dir, version string, log *slog.Logger) (err error) {
+// Version 2.15.3 replaces a configuration and its checksum one after the other; see
+// TestInterruptedUpdateHidesStream in test/natsserver. Version 2.15.4 needs the checksum to complete an interrupted
+// update, but a power cut can still leave it empty.
+func PrepareForServer(dir, version string, verifiedVersions []string, log *slog.Logger) (err error) {
 	previous := lastServerVersion(dir)
-	if (previous == "2.15.3" || previous == "2.15.4") && !exists(filepath.Join(dir, nameFile)) {
+	if slices.Contains(verifiedVersions, previous) && !exists(filepath.Join(dir, nameFile)) {
 		err = repairConfigChecksums(dir, previous == "2.15.3", log)
 	}
 	if err == nil && previous != version {

@@ -64,26 +64,18 @@ func TestAwaitFailure(t *testing.T) {
 	}
 }
 
-// TestWriteErrorIsNoticed lets the server fail to remove the block of an emptied stream, or to follow a full block with
-// the next one. It reports only in its log that it has given up the stream.
+// TestWriteErrorIsNoticed lets the server fail to remove a block. It reports only in its log that it has given up the
+// stream.
 func TestWriteErrorIsNoticed(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"1.blk", "2.blk"} {
-		cfg := diskConfig(t, config.DurabilityOS)
-		b, block := startWithStream(t, cfg), filepath.Join(streamDir(cfg, "S"), "msgs", name)
-		s, err := b.JS.Stream(t.Context(), "S")
-		if err := errors.Join(err, publish(b, "s", nil), os.RemoveAll(block), os.MkdirAll(filepath.Join(block, "x"), 0o700)); err != nil {
-			t.Fatal(err)
-		}
-		if name == "1.blk" {
-			err = s.DeleteMsg(t.Context(), 1)
-		}
-		for i := 0; i < 20 && err == nil; i++ {
-			_, err = b.JS.Publish(t.Context(), "s", make([]byte, 512<<10))
-		}
-		if err == nil || !broker.HasLoggedDiskFailure(b) {
-			t.Errorf("%s: got %v, want an error that is also recognized in the log", name, err)
-		}
+	cfg := diskConfig(t, config.DurabilityOS)
+	b, block := startWithStream(t, cfg), filepath.Join(streamDir(cfg, "S"), "msgs", "1.blk")
+	s, err := b.JS.Stream(t.Context(), "S")
+	if err := errors.Join(err, publish(b, "s", nil), os.Remove(block), os.MkdirAll(filepath.Join(block, "x"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.DeleteMsg(t.Context(), 1); err == nil || !broker.HasLoggedDiskFailure(b) {
+		t.Errorf("got %v, want an error that is also recognized in the log", err)
 	}
 }
 

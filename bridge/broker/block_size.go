@@ -51,7 +51,7 @@ func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
 	}
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
-	if b.hasVerifiedServer() {
+	if b.hasVerifiedServer {
 		wg.Go(func() { sizer.run(ctx, b.srv, b.log) })
 	}
 	return func() { cancel(); wg.Wait() }

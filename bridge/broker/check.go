@@ -61,7 +61,7 @@ const changeKeyAdvice = `to add, change or remove a key or to change the cipher,
 func (b *Broker) checkEncryptionKey(opts *server.Options) error {
 	// The server reads a key from a TPM only when it starts, and another version may use the key differently.
 	e := nodestore.Encryption{IsEnabled: opts.JetStreamKey != "" || opts.JetStreamTpm.KeysFile != "", UsesAES: opts.JetStreamCipher == server.AES}
-	if b.hasVerifiedServer() {
+	if b.hasVerifiedServer {
 		e.Key = opts.JetStreamKey
 	}
 	if streamDir, difference := nodestore.FindOtherEncryption(b.storeDir, e); streamDir != "" {

@@ -52,11 +52,8 @@ func (b *Broker) replaceLeaders(lostNames, reachableNames []string) {
 	})
 }
 
-// stepDown gives up the leadership of all Raft groups, after this node has lost the majority. nats-server
-// would need 10 to 20 s.
-//
-// An isolated leader keeps appending entries that cannot be committed, and stays behind while it removes them later.
-// See TestUncommittedEntriesAreRemovedSlowly in test/natsserver.
+// stepDown gives up the leadership of all Raft groups, after this node has lost the majority. nats-server would keep
+// appending entries for 10 to 20 s, and remove them slowly (TestUncommittedEntriesAreRemovedSlowly in test/natsserver).
 func (b *Broker) stepDown() {
 	b.forEachRaftGroup(func(node server.RaftNode, _ server.RaftzGroup) {
 		_ = node.StepDown() // It fails only if this node is not the leader.

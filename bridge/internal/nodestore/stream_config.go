@@ -20,12 +20,10 @@ func lastServerVersion(dir string) string {
 }
 
 // PrepareForServer records that a version of the NATS server is about to start in the data directory dir. On a single
-// node, it first repairs the checksums for which the server would ignore a stream or consumer. A cluster node has the
-// configurations in its Raft log.
+// node, which has no Raft log, it first repairs the checksums for which the server would ignore a stream or consumer.
 //
-// Version 2.15.3 replaces a configuration and its checksum one after the other; see
-// TestInterruptedUpdateHidesStream in test/natsserver. Version 2.15.4 needs the checksum to complete an interrupted
-// update, but a power cut can still leave it empty.
+// Version 2.15.3 can leave an outdated checksum (TestInterruptedUpdateHidesStream in test/natsserver). Version 2.15.4
+// needs the checksum to complete an interrupted update, but a power cut can still leave it empty.
 func PrepareForServer(dir, version string, verifiedVersions []string, log *slog.Logger) (err error) {
 	previous := lastServerVersion(dir)
 	if slices.Contains(verifiedVersions, previous) && !exists(filepath.Join(dir, nameFile)) {

@@ -25,7 +25,7 @@ func TestInterruptedUpdateHidesStream(t *testing.T) {
 	n.stop()
 	n.start()
 	_, err := n.js.Stream(t.Context(), "S")
-	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.RepairConfigChecksums can be removed")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.PrepareForServer need not replace wrong checksums")
 }
 
 // TestFailedUpdateIsApplied updates a stream while meta.inf cannot be written, as on a full disk.

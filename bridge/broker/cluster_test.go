@@ -30,8 +30,8 @@ func TestClusterSyncsByDefault(t *testing.T) {
 	}
 }
 
-// TestHostApplicationReachesRaftGroups checks that a node can act on its Raft groups without the natstomp program. Early
-// elections find the groups in the same way.
+// TestHostApplicationReachesRaftGroups checks that a node can act on its Raft groups without the natstomp program.
+// Early elections find the groups in the same way.
 func TestHostApplicationReachesRaftGroups(t *testing.T) {
 	t.Parallel()
 	var nodes []*broker.Broker

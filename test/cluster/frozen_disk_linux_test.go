@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sys/unix"
 
 	"github.com/natstomp/natstomp/test/fixture/natstest"
@@ -150,7 +151,9 @@ func TestFrozenDisk(t *testing.T) {
 
 	client := rig.Connect(t, srv.TCPAddr)
 	client.PublishWithReceipt("/queue/a", "before")
-	_, js := natstest.Connect(t, other.NATSURL)
+	nc, _ := natstest.Connect(t, other.NATSURL)
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(natsTimeout)) // A request during an election is lost.
+	must(t, err)
 	poll.Until(t, func() error { return moveLeaders(js, func() string { return "a" }) })
 	thaw = d.freeze(t)
 	frozenAt := time.Now()

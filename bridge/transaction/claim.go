@@ -78,7 +78,7 @@ func (l *Log) tryClaim(own *claimSet, deliveries []stream.Delivery) (rival *clai
 		switch set := l.claimSets[id]; {
 		case set != nil && set != own:
 			return set
-		case set == nil && isFromConsumer && len(own.ids) < maxClaims && !l.isFullOfIDs.Load():
+		case set == nil && isFromConsumer && len(own.ids) < maxClaims:
 			l.claimSets[id], own.ids = own, append(own.ids, id)
 		}
 	}

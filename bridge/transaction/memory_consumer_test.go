@@ -52,15 +52,18 @@ func TestClaimRejectsSecondCommit(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		first, second []string
+		isFullOfIDs   bool
 		want          error
 	}{
-		"no IDs":        {nil, nil, transaction.ErrAlreadyAcked},
-		"different IDs": {[]string{"a"}, []string{"b"}, transaction.ErrAlreadyAcked},
-		"retry":         {[]string{"a"}, []string{"a"}, stream.ErrDuplicate},
+		"no IDs":          {nil, nil, false, transaction.ErrAlreadyAcked},
+		"no room for IDs": {nil, nil, true, transaction.ErrAlreadyAcked},
+		"different IDs":   {[]string{"a"}, []string{"b"}, false, transaction.ErrAlreadyAcked},
+		"retry":           {[]string{"a"}, []string{"a"}, false, stream.ErrDuplicate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node, _, tx := newForgottenAck(t)
 			log := node.NewRedoLog(&bridgetest.LogBuffer{})
+			log.SetFullOfIDs(tt.isFullOfIDs)
 			tx.Acks = append(tx.Acks, tx.Acks...) // A client can hold two deliveries of a message.
 			tx.DedupIDs, tx.DedupIDRetention = tt.first, time.Minute
 			if err := bridgetest.CommitWithRecord(log, tx); err != nil {

@@ -42,12 +42,14 @@ func (c *electionCheck) coversNow(storedAt time.Time) bool {
 // HasMemoryConsumer reports whether a stream that this node uses is a replicated queue on external NATS, or is about to
 // become one.
 func (c *Client) HasMemoryConsumer(streamName string) bool {
-	if !c.cfg.Broker.IsExternal() || !strings.HasPrefix(streamName, fsync.QueueStreamPrefix) {
-		return false
-	}
-	value, _ := c.streams.Load(streamName)
-	st, ok := value.(*Stream)
-	return ok && !st.IsOperatorManaged && (c.cfg.Broker.Replicas() > 1 || st.Watermark.replicaCount.Load() > 1)
+	st, ok := c.streams.Load(streamName)
+	return ok && st.(*Stream).hasMemoryConsumer()
+}
+
+func (st *Stream) hasMemoryConsumer() bool {
+	b := st.client.cfg.Broker
+	return b.IsExternal() && strings.HasPrefix(st.Name, fsync.QueueStreamPrefix) && !st.IsOperatorManaged &&
+		(b.Replicas() > 1 || st.Watermark.replicaCount.Load() > 1)
 }
 
 // LeaderSince returns when a queue's consumer got its leader, and the current time, both by that leader's clock. For a
@@ -72,7 +74,7 @@ func ElectedAt(info *jetstream.ConsumerInfo) time.Time {
 // mayHaveForgotten reports whether the stream's consumer may have forgotten a delivery of the message that was stored
 // at storedAt. It blocks for up to electionCheckInterval, and returns true if NATS does not respond.
 func (st *Stream) mayHaveForgotten(storedAt time.Time) bool {
-	if !st.client.HasMemoryConsumer(st.Name) {
+	if !st.hasMemoryConsumer() {
 		return false
 	}
 	check := st.Watermark.election.Load()
@@ -95,11 +97,12 @@ func (st *Stream) mayHaveForgotten(storedAt time.Time) bool {
 // message in the background, and calls onDeleted if the message is then gone.
 func (c *Client) deleteAckedAsync(ackSubject string, onDeleted func()) {
 	info, _ := message.ParseAckSubject(ackSubject)
-	if !c.HasMemoryConsumer(info.Stream) {
+	st, ok := c.streams.Load(info.Stream)
+	if !ok || !st.(*Stream).hasMemoryConsumer() {
 		return
 	}
 	c.StartGoroutine(func() {
-		if st, ok := c.streams.Load(info.Stream); !ok || !st.(*Stream).mayHaveForgotten(info.StoredAt) {
+		if !st.(*Stream).mayHaveForgotten(info.StoredAt) {
 			return // A slow disk also delays acks, and must not get more work.
 		}
 		ctx, cancel := c.WithTimeout(electionCheckInterval)

@@ -37,8 +37,11 @@ func CopyForSingleNode(target, dir string) error {
 		}
 		return os.WriteFile(path, replicaCountField.ReplaceAll(config, []byte(`"num_replicas":1`)), 0o600)
 	})
-	if err != nil || !isCluster { // The checksums of a single node are checked and repaired at the start.
-		return errors.Join(err, fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir))))
+	if err != nil {
+		return err
+	}
+	if !isCluster { // The checksums of a single node are checked and repaired at the start.
+		return fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir)))
 	}
 	return repairConfigChecksums(target, true, slog.New(slog.DiscardHandler))
 }

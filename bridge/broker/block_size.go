@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +25,7 @@ const (
 	backlogBytes = minBlockBytes / 2
 	// A store may always have blocks of 1/blockCountDivisor of its content, because each file slows down its syncs.
 	blockCountDivisor = 256
-	// The budget is 1/blockBudgetDivisor of memory_limit, or defaultBlockBudget without a limit.
+	// The budget is 1/blockBudgetDivisor of memory_limit or GOMEMLIMIT, or defaultBlockBudget without a limit.
 	blockBudgetDivisor, defaultBlockBudget = 17, 128 << 20
 
 	// nats-server does not announce new replicas, so the stores are counted periodically. The short interval applies
@@ -45,13 +47,16 @@ var forceSmallBlocks string
 
 // startBlockSizing manages the block sizes of a verified server until stop is called.
 func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
+	if runtimeLimit := debug.SetMemoryLimit(-1); memoryLimit == 0 && runtimeLimit < math.MaxInt64 { // -1 only reads it.
+		memoryLimit = runtimeLimit
+	}
 	sizer := blockSizer{budget: cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)}
 	if forceSmallBlocks != "" {
 		sizer.budget = 0
 	}
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
-	if b.hasVerifiedServer {
+	if b.hasVerifiedServer() {
 		wg.Go(func() { sizer.run(ctx, b.srv, b.log) })
 	}
 	return func() { cancel(); wg.Wait() }

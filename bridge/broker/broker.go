@@ -79,29 +79,28 @@ type Broker struct {
 	// unloadedStreams are the names of the damaged streams that must not be recreated. See CheckRecreatable.
 	unloadedStreams []string
 
-	cfg               Config
-	log               *slog.Logger
-	srv               *server.Server
-	serverVersion     string
-	hasVerifiedServer bool
-	stopBlockSizing   func() // set together with srv
-	serverLog         *serverLogAdapter
-	hasClientPort     bool                 // the embedded server listens on nats.embedded.listen
-	simulatedAddr     net.Addr             // replaces that port in tests; see package network
-	expiriesAtStart   map[string]time.Time // see embeddedExpiries
-	storeDirLock      *dirLock
-	storeDir          string
-	disk              *diskMonitor         // nil unless messages are stored in files
-	isStoreInRAM      bool                 // the store directory is on a RAM file system such as tmpfs
-	syncer            *fsync.Syncer        // nil if natstomp does not sync the store itself
-	streamsToRepair   map[string]time.Time // the result of nodestore.PrepareAfterCrash
-	watermarksMu      sync.Mutex
-	watermarks        DeliveryWatermarks    // guarded by watermarksMu once Start has returned
-	recordedStreams   []string              // guarded by watermarksMu; the names passed to RecordStream
-	cluster           *embeddedCluster      // nil unless the embedded server is part of a cluster
-	replicaCount      atomic.Int32          // the replica count for new streams; 0 until ProbeJetStream has succeeded
-	lastProbeErr      atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
-	connClosed        chan error            // see reportClosed
+	cfg             Config
+	log             *slog.Logger
+	srv             *server.Server
+	serverVersion   string
+	stopBlockSizing func() // set together with srv
+	serverLog       *serverLogAdapter
+	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
+	simulatedAddr   net.Addr             // replaces that port in tests; see package network
+	expiriesAtStart map[string]time.Time // see embeddedExpiries
+	storeDirLock    *dirLock
+	storeDir        string
+	disk            *diskMonitor         // nil unless messages are stored in files
+	isStoreInRAM    bool                 // the store directory is on a RAM file system such as tmpfs
+	syncer          *fsync.Syncer        // nil if natstomp does not sync the store itself
+	streamsToRepair map[string]time.Time // the result of nodestore.PrepareAfterCrash
+	watermarksMu    sync.Mutex
+	watermarks      DeliveryWatermarks    // guarded by watermarksMu once Start has returned
+	recordedStreams []string              // guarded by watermarksMu; the names passed to RecordStream
+	cluster         *embeddedCluster      // nil unless the embedded server is part of a cluster
+	replicaCount    atomic.Int32          // the replica count for new streams; 0 until ProbeJetStream has succeeded
+	lastProbeErr    atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
+	connClosed      chan error            // see reportClosed
 
 	// These fields are only set in a cluster.
 	diskHangs        chan struct{}

@@ -83,8 +83,10 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	case err != nil:
 	case b.IsCluster():
 		err = nodestore.DiscardConsumerStates(dir)
-	case b.hasVerifiedServer: // Another version may have other files.
+	case b.hasVerifiedServer(): // Another version may have other files.
 		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
+	case b.hasKnownMinorVersion():
+		err = nodestore.CheckEncryptedConsumers(dir)
 	}
 	if err == nil {
 		err = nodestore.PrepareForServer(dir, b.serverVersion, verifiedServerVersions, b.log)

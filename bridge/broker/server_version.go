@@ -17,15 +17,24 @@ import (
 // host application's go.mod can select another one. See docs/nats-server.md before you add a version.
 var verifiedServerVersions = []string{"2.15.3", "2.15.4"}
 
-// checkServerVersion sets b.hasVerifiedServer, and warns if it is false. It refuses another minor version in a cluster,
-// where a node would be safe neither with the workarounds of package nodestore nor without them.
+func (b *Broker) hasVerifiedServer() bool {
+	return slices.Contains(verifiedServerVersions, b.serverVersion)
+}
+
+// hasKnownMinorVersion reports whether the server differs from a verified version at most in its patch number.
+func (b *Broker) hasKnownMinorVersion() bool {
+	prefix := strings.TrimRight(b.serverVersion, "0123456789")
+	return slices.ContainsFunc(verifiedServerVersions, func(v string) bool { return strings.HasPrefix(v, prefix) })
+}
+
+// checkServerVersion warns about a server that is not verified. It refuses another minor version in a cluster, where a
+// node would be safe neither with the workarounds of package nodestore nor without them.
 func (b *Broker) checkServerVersion(isCluster bool) error {
 	verified := strings.Join(verifiedServerVersions, " or ")
-	minorPrefix := strings.TrimRight(b.serverVersion, "0123456789")
-	if isCluster && !slices.ContainsFunc(verifiedServerVersions, func(v string) bool { return strings.HasPrefix(v, minorPrefix) }) {
+	if isCluster && !b.hasKnownMinorVersion() {
 		return fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified)
 	}
-	if b.hasVerifiedServer = slices.Contains(verifiedServerVersions, b.serverVersion); !b.hasVerifiedServer {
+	if !b.hasVerifiedServer() {
 		b.log.Warn("embedded NATS server version is not verified; natstomp may be much slower and need more memory",
 			"version", b.serverVersion, "verified", verified)
 	}
@@ -36,7 +45,7 @@ func (b *Broker) checkServerVersion(isCluster bool) error {
 // accordingly. It returns true if natstomp must run its own fsync.Syncer.
 func (b *Broker) configureSync(opts *server.Options) (useSyncer bool) {
 	switch durability := b.cfg.Embedded.Durability; {
-	case !b.hasVerifiedServer:
+	case !b.hasVerifiedServer():
 		// Make the server sync every write, even for durability "os", which normally syncs once a second. Without
 		// SyncAlways, the server syncs neither the metadata of streams and consumers nor compacted block files. A power
 		// cut could then lose far more than the last second of messages.

@@ -51,6 +51,29 @@ func TestClusterNodeChecksServerVersion(t *testing.T) {
 	}
 }
 
+func TestOtherPatchVersionRefusesWrongKey(t *testing.T) {
+	t.Parallel()
+	cfg := config.DefaultNATS()
+	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.ConfigFile = natstest.StoreDir(t), "off", filepath.Join(t.TempDir(), "nats.conf")
+	start := func(key string) (*Broker, error) {
+		if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte("jetstream { key: "+key+" }"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return Start(t.Context(), cfg, Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20, serverVersion: "2.15.99"})
+	}
+	b, err := start("first")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
+	if err = errors.Join(err, b.Stop(time.Minute, DeliveryWatermarks{WasCleanShutdown: true})); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := start("second"); err == nil || !strings.Contains(err.Error(), changeKeyAdvice) {
+		t.Errorf("got %v, want an error about the key", err)
+	}
+}
+
 // TestUnverifiedServerSyncsItself runs natstomp with a version of nats-server that is not verified. natstomp must log a
 // warning and let the server sync every write (SyncAlways). Messages must still be stored.
 func TestUnverifiedServerSyncsItself(t *testing.T) {

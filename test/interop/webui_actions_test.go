@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -78,26 +79,28 @@ func TestWebUIActions(t *testing.T) {
 }
 
 // TestWebUICluster checks the nodes view and the header in Chromium while the nodes of a cluster fail one by one, and
-// removes a node. The long tier kills the nodes. Otherwise they stop cleanly, which hands over all leadership and
-// saves the time for elections.
+// replaces a node.
 func TestWebUICluster(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := testserver.StartCluster(t)
+	addresses := testnet.FreeAddresses(t, 4)
+	nodes := testserver.StartClusterAt(t, addresses[:3])
 	rig.Connect(t, nodes[0].TCPAddr).SendFrameWithReceipt(rig.Send("/queue/replicated", "x"))
 	mux := http.NewServeMux()
-	for i, node := range nodes {
-		mux.HandleFunc(fmt.Sprintf("POST /node-%d", i+1), func(http.ResponseWriter, *http.Request) {
-			if tier.IsLong() {
-				node.Kill()
-			} else if err := node.Stop(); err != nil {
-				t.Error(err)
-			}
-		})
+	addKillHandler := func(name string, node *testserver.Server) {
+		mux.HandleFunc("POST /kill/"+name, func(http.ResponseWriter, *http.Request) { node.Kill() })
 	}
-	stopper := httptest.NewServer(mux)
-	defer stopper.Close()
-	runWebUIScript(t, "webui_cluster.mjs", nodes[0], map[string]any{"stopURL": stopper.URL})
+	for i, node := range nodes {
+		addKillHandler(fmt.Sprint("node-", i+1), node)
+	}
+	mux.HandleFunc("POST /start/node-4", func(http.ResponseWriter, *http.Request) {
+		node := testserver.StartClusterNode(t, "node-4", addresses[3], addresses[:2])
+		testserver.WaitUntilReady(t, node)
+		addKillHandler("node-4", node)
+	})
+	control := httptest.NewServer(mux)
+	defer control.Close()
+	runWebUIScript(t, "webui_cluster.mjs", nodes[0], map[string]any{"controlURL": control.URL})
 }
 
 // TestWebUIQueueState checks in Chromium how full and dropping queues are shown, and pauses and resumes queues.

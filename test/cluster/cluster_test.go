@@ -159,9 +159,10 @@ func (c *cluster) nodeName(node int) string {
 	return fmt.Sprint("node-", node+1)
 }
 
-// runAdminCommand runs a natstomp command against a node. An error includes the output.
+// runAdminCommand runs a natstomp command against a node. An error includes the output. The command does not run in
+// the node's directory, where it would keep a power cut from unmounting the disk.
 func runAdminCommand(node *testserver.Server, args ...string) (string, error) {
-	out, err := node.Command(slices.Concat(args, []string{"--admin-url", "http://" + node.AdminAddr})...)
+	out, err := testserver.RunCommand(os.TempDir(), slices.Concat(args, []string{"--admin-url", "http://" + node.AdminAddr})...)
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, out)
 	}

@@ -244,7 +244,8 @@ func (s *scenario) emptyStore(node int) {
 // erased.
 func (s *scenario) damagedStore(node int) {
 	s.waitUntilHealthy()
-	if s.random.IntN(2) == 0 {
+	isKilled := s.random.IntN(2) == 0
+	if isKilled {
 		s.nodes[node].Kill()
 	} else {
 		must(s.t, s.nodes[node].Stop())
@@ -258,8 +259,9 @@ func (s *scenario) damagedStore(node int) {
 	file := slices.MinFunc(blocks, func(a, b string) int { return cmp.Or(len(a)-len(b), strings.Compare(a, b)) })
 	data, err := os.ReadFile(file)
 	must(s.t, err)
-	// Damage at the end of the newest file looks like an interrupted write, which the other nodes repair.
-	if position := s.random.IntN(len(data) / 2); len(blocks) > 1 && s.random.IntN(2) == 0 {
+	// A truncation looks like an interrupted write if it is in the newest file, or after the last Raft snapshot of a
+	// killed node. The node then starts and repairs the file: see TestCrashWithRepairableDamage in test/external.
+	if position := s.random.IntN(len(data) / 2); len(blocks) > 1 && !isKilled && s.random.IntN(2) == 0 {
 		data = data[:position]
 	} else {
 		data[position] ^= 1 << s.random.IntN(8)

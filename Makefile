@@ -13,6 +13,9 @@
 # make deploy-test    runs the guides' commands for the image, Compose and the chart on a Docker engine and a Kubernetes
 #                     cluster that you name (see test/deploy/doc.go)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
+# make rolling-upgrade
+#                     builds the commit or tag PREVIOUS, and upgrades a cluster from it to this tree, node by node, with
+#                     the load and the checks of the fault test (needs Linux and the git history; takes a few minutes)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
 #                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
 # make judges         records again how ActiveMQ and RabbitMQ respond, migrates messages from both, and compares
@@ -56,6 +59,8 @@ COUNT      ?= 6
 CUTS       ?= 100
 PART       ?=
 SCALE      ?= .*
+# The latest release, from which make rolling-upgrade starts.
+PREVIOUS   ?= c47ccef9
 
 # All targets except dist share these flags, and thus Go's build cache. With -trimpath, all clones share it too. Debug
 # information costs compile time, and stack traces do not need it.
@@ -94,7 +99,7 @@ packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xar
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
 .PHONY: all lint fmt prebuilt-linters binary test end-to-end interop faults matrix race-under-load upgrade-check \
-	helm-test deploy-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
+	rolling-upgrade helm-test deploy-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
 
 all: lint test
 
@@ -158,6 +163,18 @@ upgrade-check: binary
 	$(LONGTEST) ./test/natsserver ./bridge/... ./cmd/natstomp ./test/messaging ./test/cluster ./test/external ./test/soak
 	$(LONGTEST) -run '^TestCrashWhileCreatingAndDeleting$$' ./test/operate
 	$(MAKE) powercut
+
+# The old source is removed at once, because other targets search the whole tree for tests.
+rolling-upgrade: OLD := $(CURDIR)/.build/previous
+rolling-upgrade: binary
+	rm -rf '$(OLD)'
+	mkdir -p '$(OLD)/source'
+	trap "rm -rf '$(OLD)/source'" EXIT; \
+		git archive '$(PREVIOUS)' | tar -x -C '$(OLD)/source'; \
+		$(GO) build -C '$(OLD)/source' -o '$(OLD)/natstomp' ./cmd/natstomp
+	TEST_LONG=1 TEST_BINARY='$(OLD)/natstomp' TEST_UPGRADE_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -v \
+		-timeout 30m ./test/cluster $(TESTFLAGS) -run '^TestRollingUpgrade$$' | tee '$(OLD)/test.log'
+	@grep -q '^--- PASS: TestRollingUpgrade' '$(OLD)/test.log' || { echo 'TestRollingUpgrade did not run' >&2; exit 1; }
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.
 judges:

@@ -9,6 +9,7 @@
 //   - faults_linux_test.go has the faults. The faults of disks and power need root and -disks, as in make powercut.
 //   - external_linux_test.go has the faults of external NATS servers.
 //   - grow_linux_test.go runs the load on five nodes, and while nodes join and leave.
+//   - rolling_upgrade_linux_test.go runs the load while the nodes are upgraded from an earlier release.
 //   - history_test.go records what the clients observe, and judges it together with order_test.go.
 //   - replicas_test.go makes each node the leader in turn, and compares the messages.
 //

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -130,7 +131,8 @@ func (s *scenario) start() {
 		}}}
 	}
 	s.configFile = rig.WriteFile(t, "natstomp.yaml", "")
-	if seed%3 != 0 && !s.is(external) {
+	// Small blocks need a build of the current source, which would replace the old executable of an upgrade.
+	if seed%3 != 0 && !s.is(external) && os.Getenv(testserver.UpgradeBinaryEnvVar) == "" {
 		s.logf("small blocks")
 		s.env = []string{testserver.SmallBlocksEnvVar + "=1"}
 	}

@@ -151,3 +151,22 @@ func TestBindingErrors(t *testing.T) {
 		t.Errorf("got %v, want an error for the second binding", err)
 	}
 }
+
+// TestParentOfBoundWildcardIsDelivered checks that only the parent's own subject gets the name of the parent.
+func TestParentOfBoundWildcardIsDelivered(t *testing.T) {
+	c := config.DefaultDestinations()
+	c.Bindings = []config.Binding{{Destination: "/topic/plant/", Subject: "site"}}
+	r, err := router.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	route, err := r.Parse("/topic/plant/>", router.Subscribe)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for subject, want := range map[string]string{"plant": "/topic/plant", "site.kiln": "/topic/plant/kiln", "site": "", "other": ""} {
+		if got, ok := r.DeliveryDestination(route, subject, false); got != want || ok != (want != "") {
+			t.Errorf("subject %s: got %q, %v, want %q", subject, got, ok, want)
+		}
+	}
+}

@@ -47,7 +47,8 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 //
 // DeliveryDestination returns false in these cases:
 //   - The message belongs to another host than route.
-//   - The route is private, or subject does not start with the subject prefix of its pattern or binding.
+//   - The route is private, or subject does not start with the subject prefix of its pattern or binding. The subject
+//     of a bound route's parent is an exception; see [Router.ParentRoute].
 //   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
 //
 // The result can exceed the 512-byte limit of Parse by up to 13 bytes, if the sender used a shorter prefix. There is
@@ -88,7 +89,9 @@ func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 	b := r.findParsedBinding(route.Binding)
 	rest, ok := strings.CutPrefix(subject, route.Binding.Subject)
 	if b == nil || !ok || rest == "" || rest[0] != '.' {
-		return "", false
+		// A stored subscription also receives the parent topic, which the binding of its wildcard does not cover.
+		parent, hasParent := r.ParentRoute(route)
+		return parent.Channel, hasParent && parent.Subject == subject
 	}
 	return b.channel + toChannel(rest), true
 }

@@ -21,6 +21,9 @@ var (
 	ErrNoDurable = errors.New("durable subscription not found")
 	// ErrDurableDestinationMismatch means that the durable subscription exists, but for another destination.
 	ErrDurableDestinationMismatch = errors.New("the durable subscription exists with a different destination")
+	// ErrDurableSubjectChanged means that the durable subscription exists for this destination, but that the
+	// destination had another subject when the subscription was created.
+	ErrDurableSubjectChanged = errors.New("the destination of the durable subscription has another subject")
 	// ErrDurableStartMismatch means that the durable subscription was created with another start position.
 	ErrDurableStartMismatch = errors.New("the durable subscription exists with a different start position")
 	// ErrDurableSelectorMismatch means that the durable subscription was created with another selector.
@@ -159,6 +162,8 @@ func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.Consu
 	cfg := info.Config
 	err := id.checkConsumerMatches(cfg, route, startPosition)
 	switch {
+	case errors.Is(err, ErrDurableSubjectChanged):
+		return m.rejectChangedSubject(info, stream.Filters(cfg)[0], subjectFilter(route))
 	case err == nil && cfg.Metadata[selectorKey] != selector:
 		err = ErrDurableSelectorMismatch
 	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[namingKey] != "":
@@ -189,13 +194,23 @@ func (m *Manager) checkBacklog(ctx context.Context, consumer *jetstream.Consumer
 		}
 		m.warnIfBehind(&s, info)
 	}
-	removed := s.filters[min(len(filters), len(s.filters)):]
+	removed := slices.DeleteFunc(slices.Clone(s.filters), func(filter string) bool { return slices.Contains(filters, filter) })
 	ackFloor := DurableAckFloor(stream.AckFloor(consumer), consumer.Config.Metadata)
 	hasMessage, err := m.cfg.Broker.HasMessageInRange(ctx, s.Stream, removed, ackFloor+1, math.MaxUint64)
-	if hasMessage {
-		return ErrDurableParentBacklog
+	switch {
+	case !hasMessage:
+		return err
+	case len(filters) > 1: // The request includes the parent topic, but with another subject.
+		return m.rejectChangedSubject(consumer, removed[0], filters[1])
 	}
-	return err
+	return ErrDurableParentBacklog
+}
+
+// rejectChangedSubject returns ErrDurableSubjectChanged. It logs the subjects, which clients are not told.
+func (m *Manager) rejectChangedSubject(consumer *jetstream.ConsumerInfo, oldSubject, newSubject string) error {
+	m.cfg.Logger.Warn("rejected durable subscription because its subject has changed",
+		"subscription", DurableKey{consumer.Stream, consumer.Name}.ID(), "old_subject", oldSubject, "new_subject", newSubject)
+	return ErrDurableSubjectChanged
 }
 
 // fetchOrCreateDurable returns the consumer of a durable subscription, and whether it was missing.
@@ -253,11 +268,13 @@ func (m *Manager) createDurable(ctx context.Context, creation *durableCreation, 
 }
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
-// destination or start position differs.
+// destination, subject or start position differs.
 func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.StartPosition) error {
 	switch {
 	case existingConfig.Metadata[share.IdentityMetadataKey] != id.Identity || existingConfig.Metadata[NameKey] != id.Name:
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)
+	case hasChangedSubject(existingConfig, route):
+		return ErrDurableSubjectChanged
 	case !hasDestination(existingConfig, route):
 		return ErrDurableDestinationMismatch
 	case startPosition != nil && existingConfig.Metadata[startPositionKey] != startPosition.String():

@@ -66,3 +66,8 @@ func (id DurableID) consumerName(route router.Route) string {
 func hasDestination(cfg jetstream.ConsumerConfig, route router.Route) bool {
 	return stream.Filters(cfg)[0] == subjectFilter(route) && cfg.Metadata[routingPatternKey] == route.Filter
 }
+
+// hasChangedSubject reports whether the consumer was created for the channel of route, when that had another subject.
+func hasChangedSubject(cfg jetstream.ConsumerConfig, route router.Route) bool {
+	return cfg.Metadata[channelKey] == route.Channel && stream.Filters(cfg)[0] != subjectFilter(route)
+}

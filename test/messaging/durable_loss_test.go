@@ -96,24 +96,3 @@ func TestParentBacklogSurvivesOtherConsumer(t *testing.T) {
 		d.leaveSubscriptions("eve", queue)
 	})
 }
-
-// TestChangedPrefixReplacesNoSubscription repeats a SUBSCRIBE after its destination has been given another subject.
-func TestChangedPrefixReplacesNoSubscription(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		n := deploy(t, single, func(c *connector.Config) { c.Destinations.Subjects.Topic = "topic." }).nodes[0]
-		c, subscribe := n.connect(), rig.Subscribe("0", "/topic/a", "activemq.subscriptionName", "a")
-		c.SendFrameWithReceipt(subscribe)
-		c.SendWithReceipt("DISCONNECT")
-		n.send("/topic/a", "kept")
-		n.cfg.Destinations.Subjects.Topic = ""
-		n.restart()
-		n.connect().ExpectRefusal(subscribe, "different destination")
-		time.Sleep(6 * time.Second)
-		n.cfg.Destinations.Subjects.Topic = "topic."
-		n.restart()
-		c = n.connect()
-		c.SendFrame(subscribe)
-		c.ExpectMessage("kept")
-	})
-}

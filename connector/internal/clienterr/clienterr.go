@@ -175,6 +175,10 @@ var clientErrorsByCause = []struct {
 	{storedtopic.ErrDurableDestinationMismatch, &Error{
 		Text: "the durable subscription already exists with a different destination; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
+	{storedtopic.ErrDurableSubjectChanged, &Error{
+		Text: "the durable subscription still has its messages, but its destination now has another NATS subject; an operator must " +
+			"restore destinations.subjects or destinations.bindings, or bind the destination to the old subject, which is in the log",
+	}},
 	{storedtopic.ErrDurableStartMismatch, &Error{
 		Text: "the durable subscription already exists with a different start position; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},

@@ -47,9 +47,12 @@ func (v *validator) checkDestinations(c ValidationInput) {
 
 // checkExclusiveBindings refuses each binding whose messages are also available under another name.
 func (v *validator) checkExclusiveBindings(d config.Destinations) {
-	hint := "give each destination its own subjects"
+	hint := "give each destination its own subjects; stored messages and durable subscriptions do not move to a new subject"
 	if d.Subjects.Topic == "" {
-		hint = `set destinations.subjects.topic to a prefix such as "topic."`
+		hint = `set destinations.subjects.topic to a prefix such as "topic."; that hides the stored messages of topics, ` +
+			"so also bind each stored topic, virtual topic and topic with durable subscriptions to its present subject, " +
+			"as in {destination: /topic/a, subject: a} and {destination: /topic/a/, subject: a} for the topics below it; " +
+			`if you miss one, nothing is deleted, and "natstomp status" names the subject`
 	}
 	for i, b := range d.Bindings {
 		if err := v.router.CheckBindingIsExclusive(b); err != nil {

@@ -1,6 +1,7 @@
 package messaging_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -143,5 +144,31 @@ func TestChangedSubjectOfParentTopic(t *testing.T) {
 		n.cfg.Destinations.Bindings = append(n.cfg.Destinations.Bindings, connector.Binding{Destination: "/topic/a", Subject: "a"})
 		n.restart()
 		n.expectBacklogs(s)
+	})
+}
+
+// TestBindingsKeepBacklogsUnderNewPrefix follows the advice of the error for a binding that bypasses the policy.
+func TestBindingsKeepBacklogsUnderNewPrefix(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		n := deploy(t, single, func(c *connector.Config) {
+			c.Destinations.StoredTopics = []string{"/topic/t/stored"}
+			c.Destinations.Bindings = []connector.Binding{{Destination: "/query/stock", Subject: "inventory.get"}}
+		}).nodes[0]
+		n.leaveBacklogs(topicSubscriptions()...)
+
+		n.cfg.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\n")
+		const advice = "{destination: /topic/a, subject: a} and {destination: /topic/a/, subject: a}"
+		if err := n.cfg.Validate(); err == nil || !strings.Contains(err.Error(), advice) {
+			t.Fatalf("got %v, want the advice %s", err, advice)
+		}
+		n.cfg.Destinations.Subjects.Topic = "topic."
+		for _, name := range []string{"t", "VirtualTopic"} {
+			n.cfg.Destinations.Bindings = append(n.cfg.Destinations.Bindings,
+				connector.Binding{Destination: "/topic/" + name, Subject: name},
+				connector.Binding{Destination: "/topic/" + name + "/", Subject: name})
+		}
+		n.restart()
+		n.expectBacklogs(topicSubscriptions()...)
 	})
 }

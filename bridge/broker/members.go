@@ -79,7 +79,7 @@ func (b *Broker) updateMembers(reachableNames []string) {
 	case g.Size >= unreachableSize:
 		m.Size = config.MinClusterSize
 		m.majorityErr = fmt.Errorf("%w: this node is in contact with %d nodes, but has not heard from the leader of a cluster to join; "+
-			"%s (to found a new cluster, start with an empty data directory and list all nodes in cluster.routes, "+
+			"%s (to found a new cluster without any stored messages, start with an empty data directory and list all nodes in cluster.routes, "+
 			"this one as in cluster.advertise)", ErrNoMajority, len(reachableNames), advice)
 	case !isMember:
 		m.majorityErr = fmt.Errorf("%w: this node is not a member yet; a name that was removed can join again after 5 minutes", ErrNoMajority)

@@ -34,8 +34,8 @@ func (c *Checker) checkDurability(ctx context.Context, streams []*jetstream.Stre
 		case hasInternalName(name) && info.Config.Storage == jetstream.MemoryStorage:
 			// The stream holds no messages of clients.
 		case info.Config.Storage == jetstream.MemoryStorage && c.cfg.Broker.Storage() == jetstream.FileStorage:
-			texts[name] = fmt.Sprintf("stream %s is kept in memory, but clients are told the durability %s; recreate the stream with file storage",
-				name, c.cfg.Broker.Durability())
+			texts[name] = fmt.Sprintf("stream %s is kept in memory, but clients are told the durability %s; "+
+				"consume its messages, which would be lost, and then recreate the stream with file storage", name, c.cfg.Broker.Durability())
 		case replicas >= want:
 		case !hasRole && !hasInternalName(name) && !isSessionStream(&info.Config):
 			texts[name] = fmt.Sprintf("stream %s has %d of %d replicas, and natstomp does not manage it; run: nats stream edit %[1]s --replicas %[3]d",

@@ -221,7 +221,8 @@ func (m *Manager) ensureSubjects(filters []string, filtersChanged bool, owner st
 		// off for requests only, because a request looks like any publish that waits for its PubAck.
 		m.cfg.Logger.Warn("topic stored for a durable subscription", "subjects", strings.Join(newFilters, " "),
 			"advice", "native NATS requests on these subjects now get a storage confirmation instead of the reply; "+
-				"if a service uses them, exclude its topics with destinations.durable_topics and delete their durable subscriptions")
+				"if a service uses them, exclude its topics with destinations.durable_topics, "+
+				"and delete their durable subscriptions once the backlogs have been consumed")
 	}
 	return err
 }

@@ -73,7 +73,8 @@ type JWT struct {
 	// future. 0 means no limit. Default 24 h.
 	MaxTokenLifetime time.Duration `yaml:"max_token_lifetime"`
 	// ClientIDClaims are the claims that can hold the user's name. natstomp uses the first listed claim that the JWT
-	// contains. Default ClientID, sub, client_id.
+	// contains. If a change gives a user another name, the durable subscriptions and their messages stay with the old
+	// name. Default ClientID, sub, client_id.
 	ClientIDClaims []string `yaml:"client_id_claims"`
 	// RolesClaim is the name of the claim that lists the client's roles. For a nested claim, use a path such as
 	// realm_access.roles. If the setting is empty, natstomp reads no roles from JWTs. Default roles.

@@ -48,12 +48,14 @@ func DefaultDestinations() Destinations {
 type Subjects struct {
 	// Topic is the NATS subject prefix of /topic destinations. If the setting is empty, topic subjects could collide
 	// with those of other destination types. natstomp then rejects a topic name that starts with the same word as
-	// another prefix. By default, the other prefixes all start with "stomp", so /topic/stomp/news is invalid. Default
-	// empty.
+	// another prefix. By default, the other prefixes all start with "stomp", so /topic/stomp/news is invalid. A change
+	// hides the messages that topics have stored, unless you bind those topics to their old subjects. Default empty.
 	Topic string `yaml:"topic"`
-	// Store is the NATS subject prefix of /topic-store destinations. Default "stomp.store.".
+	// Store is the NATS subject prefix of /topic-store destinations. A change hides their stored messages. Default
+	// "stomp.store.".
 	Store string `yaml:"store"`
-	// Queue is the NATS subject prefix of /queue destinations. Default "stomp.queue.".
+	// Queue is the NATS subject prefix of /queue destinations. A change hides their stored messages. Default
+	// "stomp.queue.".
 	Queue string `yaml:"queue"`
 	// Command is the NATS subject prefix of /command destinations. Default "stomp.command.".
 	Command string `yaml:"command"`

@@ -7,7 +7,8 @@ var AnotherHost = &Rule{
 		"that the node received, where the profile `activemq` ignores all values, " +
 		"and the default profile ignores `/`, `localhost` and values with a dot or a colon",
 	Text: "the client is in the default host, and shares its destinations with other clients; " +
-		"to keep it apart, add its virtual host to `destinations.hosts`",
+		"to keep it apart, add its virtual host to `destinations.hosts`, " +
+		"but note that its queues and durable subscriptions stay in the default host with their messages",
 }
 
 // MalformedHeartbeat applies to a client that asks for heart-beats in vain.

@@ -74,7 +74,8 @@ func CheckEncryptedConsumers(dir string) error {
 			stateSize := fileSize(filepath.Join(path, "o.dat"))
 			isCut := !hasEncryptedDescription(path) || stateSize > 0 && stateSize < chacha20poly1305.NonceSizeX
 			if isCut && exists(filepath.Join(path, "meta.key")) && exists(filepath.Join(path, "meta.inf")) {
-				return fmt.Errorf("the directory %s has a file that is too short; put the original files back, or remove the directory", path)
+				return fmt.Errorf("the directory %s has a file that is too short; put the original files back, "+
+					"or remove the directory, which loses the backlog if it belongs to a durable subscription", path)
 			}
 		}
 	}

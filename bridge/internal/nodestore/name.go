@@ -37,7 +37,7 @@ func Name(dir string, cfg config.Cluster) (string, error) {
 		return nameNewNode(dir, cfg)
 	case !cfg.Enabled():
 		return "", fmt.Errorf("the data directory %s belongs to the cluster node %q; set cluster.listen and cluster.routes, "+
-			"or use another directory", dir, savedName)
+			"or use another directory to start without its messages", dir, savedName)
 	case cfg.Name != "" && cfg.Name != savedName:
 		return "", fmt.Errorf("cluster.name is %q, but the data directory %s belongs to the node %q; a node cannot be renamed",
 			cfg.Name, dir, savedName)

@@ -29,6 +29,10 @@ const reasonInternal = "internal"
 // The texts with which internal errors begin.
 const internalErrorText, natsRejectionText = "internal error", "NATS rejected the operation"
 
+// changeDurableAdvice ends the errors for a SUBSCRIBE that differs from its durable subscription.
+const changeDurableAdvice = "; to change it, consume its messages as before, and then delete it with an UNSUBSCRIBE that names it, " +
+	"which discards any that are left"
+
 // AllReasons lists the values of the "reason" label in the metric that counts ERROR frames.
 var AllReasons = []string{
 	"syntax", "limit", "destination", "request", "authentication", "auth_unavailable", "denied", "expired", "kicked",
@@ -173,20 +177,20 @@ var clientErrorsByCause = []struct {
 	{stream.ErrNoStream, &Error{Text: "the NATS stream that stores this destination was deleted", reason: "stream_gone"}},
 	{storedtopic.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
 	{storedtopic.ErrDurableDestinationMismatch, &Error{
-		Text: "the durable subscription already exists with a different destination; to change it, first delete it with an UNSUBSCRIBE that names it",
+		Text: "the durable subscription already exists with a different destination" + changeDurableAdvice,
 	}},
 	{storedtopic.ErrDurableSubjectChanged, &Error{
 		Text: "the durable subscription still has its messages, but its destination now has another NATS subject; an operator must " +
 			"restore destinations.subjects or destinations.bindings, or bind the destination to the old subject, which is in the log",
 	}},
 	{storedtopic.ErrDurableStartMismatch, &Error{
-		Text: "the durable subscription already exists with a different start position; to change it, first delete it with an UNSUBSCRIBE that names it",
+		Text: "the durable subscription already exists with a different start position" + changeDurableAdvice,
 	}},
 	{storedtopic.ErrDurableSelectorMismatch, &Error{
-		Text: "the durable subscription already exists with a different selector; to change it, first delete it with an UNSUBSCRIBE that names it",
+		Text: "the durable subscription already exists with a different selector" + changeDurableAdvice,
 	}},
 	{storedtopic.ErrDurableExpiryMismatch, &Error{
-		Text: "the durable subscription already exists with a different x-expires; to change it, first delete it with an UNSUBSCRIBE that names it",
+		Text: "the durable subscription already exists with a different x-expires" + changeDurableAdvice,
 	}},
 	{storedtopic.ErrDurableParentBacklog, &Error{
 		Text: "the durable subscription has messages of the parent topic, which this user may not read; " +
@@ -250,7 +254,7 @@ var clientErrorsByCause = []struct {
 	}},
 	{bridge.ErrNoDeadLetterTarget, &Error{
 		Text: "the message would be deleted when it expires, because its queue exists without a dead-letter target; " +
-			"set its dead_letter_queue in queues.settings, or delete the queue and create it with x-dead-letter-routing-key",
+			"set its dead_letter_queue in queues.settings, or consume its messages, delete the queue and create it with x-dead-letter-routing-key",
 	}},
 	{bridge.ErrNoMessageTTL, &Error{
 		Text: "the message would never move to its dead-letter target, because its queue exists without x-message-ttl; " +

@@ -1,275 +1,218 @@
 package backup_test
 
 import (
-	"archive/zip"
 	"bytes"
-	"errors"
-	"flag"
-	"net/http"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
-	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/release"
 )
 
-// releasesDir has a directory for each release, with a data directory after a stop (data.zip) and after a power cut
-// (powercut.zip), and a backup (backup.zip). Never change the files of a published release. They are written and read
-// on the fake clock, so their messages do not age.
+// releasesDir has the data that released builds have written. Package release describes it.
 const releasesDir = "testdata/releases"
 
-var newRelease = flag.String("release", "", "the version for which TestWriteRelease adds data to "+releasesDir)
+// releaseChecksums has the SHA-256 of each file in releasesDir. Users have such data, so never change or remove an
+// entry. If this build cannot read a file, it needs a migration.
+var releaseChecksums = map[string]string{
+	"0.1.0/backup.zip":   "30bf7fd2dd39600dae192eaabde2fe8237ce13f6a6b7653cd2d8be98e0dbab18",
+	"0.1.0/data.zip":     "e4d2b1313182b8c16d4a863698cae8aee8d44120165b0cf0bb0072ae19996892",
+	"0.1.0/powercut.zip": "ee9a6c6b0237bc2303caef03fca6dccce642dfb183242e45fd5f0afa5cbff9bf",
 
-// releaseDurables has a durable subscription for each naming and for each stream.
-var releaseDurables = []struct {
-	topic, destination string
-	headers            []string
-}{
-	{"/topic/a", "/topic/a", []string{"activemq.subscriptionName", "a"}},
-	{"/topic/b", "/topic/b", []string{"durable", "true", "auto-delete", "false"}},
-	{"/topic/c", "/topic/c", []string{"durable", "true", "auto-delete", "false", "x-queue-name", "c"}},
-	{"/topic/news/d", "/topic/news/d", []string{"activemq.subscriptionName", "d", "selector", "color IS NULL"}},
-	{"/topic-store/e", "/topic-store/e", []string{"activemq.subscriptionName", "e"}},
-	{"/topic/VirtualTopic.f", "/queue/Consumer.app.VirtualTopic.f", nil},
+	"8714425b/backup.zip":   "061eafdf4e2457b9468eb5700a6e073722e3e616332874cea6280a806459d4eb",
+	"8714425b/cluster.zip":  "be75cedb809129da46adeb931a1b2a0dc014229c061424b8094efed99bdd3b41",
+	"8714425b/external.zip": "3c2f057d1181229071622e295fd4a42da1443387b56038df871ef393dc3727e1",
+	"8714425b/killed.zip":   "9c932f8eb03a8266cf0e938d0df01e8ce7c311e061864452da308d89872ea04c",
+	"8714425b/stopped.zip":  "98277cef97cb57ec76f146c73bd1887f1e82ccc272dfd3167fee39d7dd460405",
+
+	"a2345aeb/backup.zip":   "c9e40e78a1571fe52771c58b10989872967d9a21d577313e5d8e78a7677c50f5",
+	"a2345aeb/cluster.zip":  "02e3ae3f05aa1b81d71a644beae3684e687a55ff3980862510cf0be2a349b1db",
+	"a2345aeb/external.zip": "db13c68e01b1abd5413e6a67d635534e0752f0794e4c84a97b742a5a8e1dd7f4",
+	"a2345aeb/killed.zip":   "e87a80843a77a48d35aec6874b32ba1ea82ea753a58b05a1c13561b234fa0be6",
+	"a2345aeb/stopped.zip":  "8e704ed8c8374913230a399297823c4f72f46b6b98d0cb5645894b92a2aac949",
+
+	"c47ccef9/backup.zip":   "6a79f7eb09e3d2c552ecfa232c590b9221008b3b6a8c41c4fd4a37c9d8581285",
+	"c47ccef9/cluster.zip":  "6b0e30b73811ed7006e89bc1c13042e683c9749c812183967181c1b545ff92bf",
+	"c47ccef9/external.zip": "5a28338025cac75631b3f8f33d7b53846f0f50c2846d416ae0965f9c3fcf3908",
+	"c47ccef9/killed.zip":   "004ba88f023dd48c66737771ef7322b3e575b2a84f70741dacfd9b88f68214cd",
+	"c47ccef9/stopped.zip":  "1d858a6e99e93e5cf83d374db0afaebb1417e6622b3078fb1f6367d93a713c28",
 }
 
-var releaseHosts = []string{"/", "shop"}
+// TestReleases checks that this build reads the data of every release. The test with this name in test/cluster starts
+// the clusters.
+func TestReleases(t *testing.T) {
+	t.Parallel()
+	t.Run("checksums", testReleaseChecksums)
+	testPowerCutRelease(t)
+	for _, tt := range []struct {
+		name string
+		kind release.Kind
+		open func(*testing.T, *release.Data) *node
+	}{
+		{"stopped", release.Stopped, openRelease},
+		{"killed", release.Killed, openRelease},
+		{"external", release.External, openRelease},
+		{"killed-and-opened-twice", release.Killed, openReleaseTwice},
+		{"external-opened-twice", release.External, openReleaseTwice},
+		{"backup", release.Backup, restoreRelease},
+		{"backup-of-stopped", release.Stopped, restoreRelease},
+		{"backup-of-killed", release.Killed, restoreRelease},
+		{"backup-of-cluster", release.Cluster, restoreRelease},
+	} {
+		for _, commit := range release.Commits(t, tt.kind) {
+			t.Run(commit+"-"+tt.name, func(t *testing.T) {
+				t.Parallel()
+				d := release.Load(t, commit, tt.kind)
+				bubble.RunAt(t, d.StartTime(), func(t *testing.T) {
+					n := tt.open(t, d)
+					poll.Until(t, n.Ready)
+					d.Check(t, n.ListenerAddr("tcp"), n.ListenerAddr("admin"))
+				})
+			})
+		}
+	}
+}
 
-func startReleaseNode(t *testing.T, dir string) *node {
-	return startNode(t, func(c *connector.Config) {
-		c.NATS.Embedded.Durability = "fsync"
-		c.NATS.Embedded.StoreDir, c.Queues.Sessions = dir, []string{"inbox.>"}
-		c.Destinations.Hosts, c.Destinations.StoredTopics = []string{"shop"}, []string{"/topic/news/>"}
-	})
+func testReleaseChecksums(t *testing.T) {
+	got := checksums(t, releasesDir)
+	for name, want := range releaseChecksums {
+		if got[name] != want {
+			t.Errorf("%s is missing or has changed; restore it from the history", name)
+		}
+	}
+	for name, sum := range got {
+		if releaseChecksums[name] == "" {
+			t.Errorf("releaseChecksums lacks the entry %q: %q,", name, sum)
+		}
+	}
+}
+
+// checksums returns the SHA-256 of each file below dir, by its relative path.
+func checksums(t *testing.T, dir string) map[string]string {
+	sums := map[string]string{}
+	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		sums[name] = fmt.Sprintf("%x", sha256.Sum256(content))
+		return err
+	}))
+	return sums
+}
+
+// unpackRelease returns the option that makes a node use a copy of the data.
+func unpackRelease(t *testing.T, d *release.Data) option {
+	dir := d.Unpack(t, natstest.StoreDir(t))
+	if d.Kind != release.External {
+		return func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir }
+	}
+	external := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: dir})
+	return func(c *connector.Config) { c.NATS.URL = external.ClientURL() }
+}
+
+func openRelease(t *testing.T, d *release.Data) *node {
+	return startNode(t, d.Configure, unpackRelease(t, d))
+}
+
+// openReleaseTwice checks that the second start finds the streams as the first one has left them.
+func openReleaseTwice(t *testing.T, d *release.Data) *node {
+	useData := unpackRelease(t, d)
+	n := startNode(t, d.Configure, useData)
+	before := n.describeStreams()
+	n.Stop()
+	n = startNode(t, d.Configure, useData)
+	after := n.describeStreams()
+	for name, want := range before {
+		if after[name] != want {
+			t.Errorf("the second start has changed %s\nfrom %s\nto   %s", name, want, after[name])
+		}
+	}
+	for name := range after {
+		if before[name] == "" {
+			t.Errorf("the second start has created %s", name)
+		}
+	}
+	return n
+}
+
+// describeStreams waits until the node is ready. It returns the settings and positions of the streams that hold
+// messages and of their durable consumers, by name.
+func (n *node) describeStreams() map[string]string {
+	poll.Until(n.t, n.Ready)
+	time.Sleep(time.Second)
+	descriptions := map[string]string{}
+	add := func(name string, values ...any) {
+		text, err := json.Marshal(values)
+		must(n.t, err)
+		descriptions[name] = string(text)
+	}
+	streams := n.js.ListStreams(n.t.Context())
+	for info := range streams.Info() {
+		name := info.Config.Name
+		if strings.HasPrefix(name, "KV_") || strings.HasPrefix(name, "natstomp_") { // Each start writes to these.
+			continue
+		}
+		add(name, info.Config, info.State.LastSeq, info.State.LastTime)
+		stream, err := n.js.Stream(n.t.Context(), name)
+		must(n.t, err)
+		consumers := stream.ListConsumers(n.t.Context())
+		for c := range consumers.Info() {
+			if c.Config.Durable != "" {
+				add(name+"/"+c.Name, c.Config, c.AckFloor.Stream, c.NumPending+uint64(c.NumAckPending))
+			}
+		}
+		must(n.t, consumers.Err())
+	}
+	must(n.t, streams.Err())
+	return descriptions
+}
+
+// restoreRelease restores a backup into a new node. If the data is a directory, it first makes that backup.
+func restoreRelease(t *testing.T, d *release.Data) *node {
+	file := d.Archive
+	if d.Kind != release.Backup {
+		file = backUpRelease(t, d)
+	}
+	n := startNode(t, d.Configure)
+	n.restore(file)
+	d.IsRestored = true
+	return n
+}
+
+func backUpRelease(t *testing.T, d *release.Data) []byte {
+	dir := d.Unpack(t, natstest.StoreDir(t))
+	if d.Kind == release.Cluster {
+		dir = filepath.Join(dir, release.NodeNames[0])
+	}
+	cfg := connector.DefaultConfig()
+	d.Configure(&cfg)
+	before := checksums(t, dir)
+	var file bytes.Buffer
+	must(t, backup.Directory{Path: dir, TempDir: natstest.StoreDir(t), Destinations: cfg.Destinations}.Create(t.Context(), &file))
+	if !maps.Equal(checksums(t, dir), before) {
+		t.Error("the backup has changed the data directory")
+	}
+	return file.Bytes()
 }
 
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// TestReleases checks that this build reads the data directory and the backup of every release.
-func TestReleases(t *testing.T) {
-	t.Parallel()
-	releases, err := os.ReadDir(releasesDir)
-	must(t, err)
-	for _, release := range releases {
-		path := filepath.Join(releasesDir, release.Name())
-		for name, wantRedelivered := range map[string]string{"data": "", "powercut": "true"} {
-			t.Run(release.Name()+"-"+name, bubble.Wrap(func(t *testing.T) {
-				time.Sleep(time.Minute) // The data must not come from the future.
-				data, err := zip.OpenReader(filepath.Join(path, name+".zip"))
-				must(t, err)
-				dir := t.TempDir()
-				must(t, errors.Join(os.CopyFS(dir, data), data.Close()))
-				startReleaseNode(t, dir).expectReleaseData(wantRedelivered)
-			}))
-		}
-		t.Run(release.Name()+"-backup", bubble.Wrap(func(t *testing.T) {
-			time.Sleep(time.Minute)
-			file, err := os.ReadFile(filepath.Join(path, "backup.zip"))
-			must(t, err)
-			n := startReleaseNode(t, t.TempDir())
-			n.restore(file)
-			n.expectReleaseData("true")
-		}))
-	}
-}
-
-// TestWriteRelease writes the data for TestReleases. Without -release, it only checks that it could. The journal needs
-// Linux.
-func TestWriteRelease(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		dir := t.TempDir()
-		n := startReleaseNode(t, dir)
-		n.storeReleaseTopics()
-		n.storeReleaseQueues()
-		files := map[string][]byte{"powercut.zip": zipDir(t, n.storeReleaseTransaction(dir)), "backup.zip": n.backup()}
-		n.Stop()
-		if files["data.zip"] = zipDir(t, dir); *newRelease == "" || t.Failed() {
-			return
-		}
-		changelog, err := os.ReadFile("../../CHANGELOG.md")
-		if must(t, err); !bytes.Contains(changelog, []byte(*newRelease+" (unreleased)")) {
-			t.Fatalf("CHANGELOG.md does not list %s as unreleased", *newRelease)
-		}
-		must(t, os.MkdirAll(filepath.Join(releasesDir, *newRelease), 0o755))
-		for name, content := range files {
-			must(t, os.WriteFile(filepath.Join(releasesDir, *newRelease, name), content, 0o644))
-		}
-	})
-}
-
-// zipDir returns dir as a ZIP file. Unlike Git, that keeps empty directories.
-func zipDir(t *testing.T, dir string) []byte {
-	var data bytes.Buffer
-	w := zip.NewWriter(&data)
-	must(t, errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
-	return data.Bytes()
-}
-
-// consume subscribes on a new connection, with individual acks.
-func (n *node) consume(host, destination string, headers ...string) *rig.Client {
-	c := rig.Connect(n.t, n.ListenerAddr("tcp"), "host", host, "login", "ann", "client-id", destination)
-	c.Subscribe("s", destination, append(headers, "ack", "client-individual")...)
-	return c
-}
-
-func (n *node) storeReleaseTopics() {
-	for _, host := range releaseHosts {
-		p := rig.Connect(n.t, n.ListenerAddr("tcp"), "host", host)
-		for _, d := range releaseDurables {
-			c := n.consume(host, d.destination, d.headers...)
-			p.PublishWithReceipt(d.topic, "acked")
-			c.SendWithReceipt("ACK", "id", c.ExpectMessage("acked").Get("ack"))
-			p.PublishWithReceipt(d.topic, "unacked")
-			c.ExpectMessage("unacked")
-			c.SendWithReceipt("DISCONNECT")
-			p.PublishWithReceipt(d.topic, host)
-		}
-	}
-	c := n.consume("/", "/topic/postponed", "activemq.subscriptionName", "postponed")
-	n.send("/topic/postponed", "nacked")
-	c.SendWithReceipt("NACK", "id", c.ExpectMessage("nacked").Get("ack"), "x-delay", "90000")
-}
-
-func (n *node) storeReleaseQueues() {
-	p, c := n.connect(), n.consume("/", "/queue/orders/eu", "prefetch-count", "1")
-	p.PublishWithReceipt("/queue/orders/eu", "acked")
-	c.SendWithReceipt("ACK", "id", c.ExpectMessage("acked").Get("ack"))
-	p.PublishWithReceipt("/queue/orders/eu", "rejected")
-	c.SendWithReceipt("NACK", "id", c.ExpectMessage("rejected").Get("ack"), "requeue", "false")
-	p.PublishWithReceipt("/queue/orders/eu", "unacked")
-	c.ExpectMessage("unacked")
-	c.SendWithReceipt("DISCONNECT")
-	p.PublishWithReceipt("/queue/orders/eu", "\x00\xff", "content-length", "2", "content-type", "image/png", "a b", "ü\n", "x-dedup-id", "1")
-	rig.Connect(n.t, n.ListenerAddr("tcp"), "host", "shop").PublishWithReceipt("/queue/orders/eu", "shop")
-
-	p.PublishWithReceipt("/queue/inbox.ann", "session")
-	p.PublishWithReceipt("/queue/limited", "only", "x-max-length", "1", "x-overflow", "reject-publish")
-	p.PublishWithReceipt("/queue/later", "delayed", "x-delay", "90000")
-	n.consume("/", "/queue/later") // The delayed message is now postponed.
-	p.PublishWithReceipt("/queue/retry", "expired", "x-message-ttl", "100000", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "later")
-	p.PublishWithReceipt("/queue/dispatched", "low", "x-max-priority", "9", "priority", "1", "JMSXGroupID", "g")
-	p.PublishWithReceipt("/queue/dispatched", "high", "priority", "9")
-	p.PublishWithReceipt("/queue/paused", "paused")
-	n.expectResponse("queues/paused/pause", nil, http.StatusOK, "")
-	request, err := http.NewRequestWithContext(n.t.Context(), http.MethodPatch, "http://"+n.ListenerAddr("admin")+"/api/v1/queues/paused",
-		strings.NewReader(`{"max_length": "1", "overflow": "reject-publish"}`))
-	must(n.t, err)
-	request.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(request)
-	must(n.t, err)
-	must(n.t, response.Body.Close())
-}
-
-// storeReleaseTransaction commits a transaction that waits for room, so its redo record stays. It returns a copy of the
-// data directory dir as after a power cut: the ack is only in the record, and one message only in the journal.
-func (n *node) storeReleaseTransaction(dir string) (afterPowerCut string) {
-	copyData := func() string {
-		time.Sleep(2 * time.Second) // Held acks reach the files.
-		synctest.Wait()
-		target := n.t.TempDir()
-		must(n.t, os.CopyFS(target, os.DirFS(dir)))
-		return target
-	}
-	n.send("/queue/full", "first", "second", "third")
-	rig.LimitMessages(n.t, n.js, "full", 3)
-	n.send("/queue/journal", "synced")
-	n.send("/queue/input", "acked")
-	c := n.consume("/", "/queue/input")
-	ack, before := rig.Frame("ACK", "id", c.ExpectMessage("acked").Get("ack")), copyData()
-	commitReleaseTransaction(c, ack)
-	n.send("/queue/journal", "journaled")
-	after := copyData()
-	for _, stream := range []string{rig.QueueStream("input"), rig.QueueStream("journal")} {
-		must(n.t, os.RemoveAll(natstest.StreamDir(after, stream)))
-		must(n.t, os.Rename(natstest.StreamDir(before, stream), natstest.StreamDir(after, stream)))
-	}
-	return after
-}
-
-func commitReleaseTransaction(c *rig.Client, acks ...stompclient.Frame) {
-	commit(c, []string{"x-dedup-id", "t"}, append(acks, rig.Send("/queue/free", "committed"),
-		rig.Send("/queue/full", "committed"), rig.Send("/queue/full", "scheduled", "x-delay", "75000"))...)
-}
-
-// expectReleaseData consumes all data. wantRedelivered is the redelivered header of a message that no client has seen.
-func (n *node) expectReleaseData(wantRedelivered string) {
-	n.connect().PublishWithReceipt("/queue/orders/eu", "duplicate", "x-dedup-id", "1")
-	later := n.consume("/", "/queue/later")
-	n.expectOnly(later)
-	postponed := n.consume("/", "/topic/postponed", "activemq.subscriptionName", "postponed")
-	n.expectOnly(n.consume("/", "/queue/journal"), "synced", "journaled")
-	n.expectOnly(n.consume("/", "/queue/inbox.ann"), "session")
-	orders := n.expectOnly(n.consume("/", "/queue/orders/eu"), "unacked", "\x00\xff")
-	n.expectHeaders(orders[0], "redelivered", "true")
-	n.expectHeaders(orders[1], "redelivered", wantRedelivered, "content-type", "image/png", "a b", "ü\n")
-	n.expectOnly(n.consume("shop", "/queue/orders/eu"), "shop")
-	n.expectHeaders(n.expectOnly(n.consume("/", "/queue/dlq/orders/eu"), "rejected")[0], "x-dead-letter-from", "/queue/orders/eu")
-	n.expectHeaders(n.expectOnly(n.consume("/", "/queue/dispatched"), "high", "low")[1], "JMSXGroupID", "g")
-
-	full := n.consume("/", "/queue/full")
-	n.expectOnly(full, "first", "second", "third", "committed")
-	input := n.consume("/", "/queue/input")
-	n.expectOnly(input)
-	commitReleaseTransaction(input) // This is a duplicate.
-	n.expectOnly(n.consume("/", "/queue/free"), "committed")
-
-	n.connect().ExpectRefusal(rig.Send("/queue/limited", "more"), "full")
-	n.expectOnly(n.consume("/", "/queue/limited"), "only")
-	n.connect().ExpectRefusal(rig.Send("/queue/paused", "more"), "full")
-	paused := n.consume("/", "/queue/paused")
-	n.expectOnly(paused)
-	n.expectResponse("queues/paused/resume", nil, http.StatusOK, "")
-	n.expectOnly(paused, "paused")
-
-	for _, host := range releaseHosts {
-		for _, d := range releaseDurables {
-			c := n.consume(host, d.destination, d.headers...)
-			n.expectHeaders(n.expectOnly(c, "unacked", host)[0], "redelivered", "true")
-			c.SendWithReceipt("DISCONNECT")
-		}
-	}
-	for _, topic := range []string{"/topic/news/d", "/topic-store/e"} {
-		n.expectOnly(n.consume("/", topic, "x-start", "first"), "acked", "unacked", "/")
-	}
-
-	time.Sleep(time.Minute)
-	n.expectOnly(later, "delayed", "expired")
-	n.expectOnly(full, "scheduled")
-	n.expectOnly(postponed, "nacked")
-	n.expectNoWarnings()
-}
-
-// expectOnly receives and acks the given messages, and checks that no other message follows.
-func (n *node) expectOnly(c *rig.Client, bodies ...string) (messages []stompclient.Frame) {
-	n.t.Helper()
-	for _, body := range bodies {
-		m := c.ExpectMessage(body)
-		c.SendCommand("ACK", "id", m.Get("ack"))
-		messages = append(messages, m)
-	}
-	time.Sleep(time.Second)
-	c.ExpectIdle()
-	return messages
-}
-
-func (n *node) expectHeaders(m stompclient.Frame, pairs ...string) {
-	n.t.Helper()
-	for i := 0; i < len(pairs); i += 2 {
-		if m.Get(pairs[i]) != pairs[i+1] {
-			n.t.Errorf("got %v, want the header %s:%s", m, pairs[i], pairs[i+1])
-		}
 	}
 }

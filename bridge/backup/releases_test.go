@@ -21,6 +21,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/release"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // releasesDir has the data that released builds have written. Package release describes it.
@@ -59,22 +60,27 @@ func TestReleases(t *testing.T) {
 	t.Run("checksums", testReleaseChecksums)
 	testPowerCutRelease(t)
 	for _, tt := range []struct {
-		name string
-		kind release.Kind
-		open func(*testing.T, *release.Data) *node
+		name   string
+		kind   release.Kind
+		open   func(*testing.T, *release.Data) *node
+		isLong bool // The other cases cover most of it, and each one takes a second.
 	}{
-		{"stopped", release.Stopped, openRelease},
-		{"killed", release.Killed, openRelease},
-		{"external", release.External, openRelease},
-		{"killed-and-opened-twice", release.Killed, openReleaseTwice},
-		{"external-opened-twice", release.External, openReleaseTwice},
-		{"backup", release.Backup, restoreRelease},
-		{"backup-of-stopped", release.Stopped, restoreRelease},
-		{"backup-of-killed", release.Killed, restoreRelease},
-		{"backup-of-cluster", release.Cluster, restoreRelease},
+		{"stopped-opened-twice", release.Stopped, openReleaseTwice, false},
+		{"killed", release.Killed, openRelease, false},
+		{"external", release.External, openRelease, false},
+		{"backup", release.Backup, restoreRelease, false},
+		{"backup-of-killed", release.Killed, restoreRelease, false},
+		{"stopped", release.Stopped, openRelease, true},
+		{"killed-opened-twice", release.Killed, openReleaseTwice, true},
+		{"external-opened-twice", release.External, openReleaseTwice, true},
+		{"backup-of-stopped", release.Stopped, restoreRelease, true},
+		{"backup-of-cluster", release.Cluster, restoreRelease, true},
 	} {
 		for _, commit := range release.Commits(t, tt.kind) {
 			t.Run(commit+"-"+tt.name, func(t *testing.T) {
+				if tt.isLong {
+					tier.Long(t)
+				}
 				t.Parallel()
 				d := release.Load(t, commit, tt.kind)
 				bubble.RunAt(t, d.StartTime(), func(t *testing.T) {

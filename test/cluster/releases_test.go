@@ -26,6 +26,7 @@ func TestReleases(t *testing.T) {
 				})
 			}
 			testserver.WaitUntilReady(t, nodes...)
+			d.EndAckWait(t, nodes[0].NATSURL)
 			d.Check(t, nodes[0].TCPAddr, nodes[0].AdminAddr)
 		})
 	}

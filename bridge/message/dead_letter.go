@@ -141,7 +141,15 @@ func firstSource(h nats.Header) string {
 }
 
 func firstReason(h nats.Header) string {
-	return cmp.Or(h.Get(deadLetterFirstReasonHeader), h.Get(deadLetterReasonHeader))
+	return cmp.Or(storedReason(h, deadLetterFirstReasonHeader), storedReason(h, deadLetterReasonHeader))
+}
+
+// storedReason returns the reason in a header. Stored dead letters have two spellings of RejectedReason.
+func storedReason(h nats.Header, name string) string {
+	if reason := h.Get(name); reason != "requeue" {
+		return reason
+	}
+	return RejectedReason
 }
 
 // foreignDeadLetterHeaders are the STOMP headers that ActiveMQ and RabbitMQ add to a dead letter. On a dead letter they
@@ -152,7 +160,7 @@ var foreignDeadLetterHeaders = [...]string{
 
 // appendDeadLetterHeaders appends the STOMP headers that say where a dead letter came from, and why.
 func appendDeadLetterHeaders(dst []byte, opts *DeliveryOptions, h nats.Header) []byte {
-	v, reason, last, origin := opts.Version, h.Get(deadLetterReasonHeader), DeadLetterSource(h), router.ParseOrigin(firstSource(h))
+	v, reason, last, origin := opts.Version, storedReason(h, deadLetterReasonHeader), DeadLetterSource(h), router.ParseOrigin(firstSource(h))
 	if !opts.ShowHost {
 		last, origin.Channel = router.ParseOrigin(last).Host().Trim(last), router.LocalName(origin.Channel)
 	}

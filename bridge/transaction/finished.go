@@ -38,21 +38,26 @@ func processOf(id string) string {
 	return process
 }
 
-// counterOf returns the counter of a record ID.
+// counterOf returns the counter of a record ID, or 0 if the ID does not have the form of recordIDGenerator.
 func counterOf(id string) uint64 {
+	const digits = 12
 	_, text, _ := strings.Cut(id, ".")
-	counter, _ := strconv.ParseUint(text, 10, 64) // An invalid ID has the counter 0.
+	counter, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || len(text) != digits {
+		return 0
+	}
 	return counter
 }
 
-// merge joins the ranges that overlap or touch. It reorders f.
+// merge joins the ranges that overlap or touch. An ID without a counter touches no other. merge reorders f.
 func (f finishedList) merge() (merged finishedList) {
 	slices.SortFunc(f, func(a, b idRange) int {
 		return cmp.Or(cmp.Compare(processOf(a.First), processOf(b.First)), cmp.Compare(a.First, b.First))
 	})
 	for _, r := range f {
 		i := len(merged) - 1
-		if i >= 0 && processOf(r.First) == processOf(merged[i].Last) && counterOf(r.First) <= counterOf(merged[i].Last)+1 {
+		isSameProcess := i >= 0 && processOf(r.First) == processOf(merged[i].Last)
+		if counter := counterOf(r.First); isSameProcess && counter > 0 && counter <= counterOf(merged[i].Last)+1 {
 			merged[i].Last = max(merged[i].Last, r.Last)
 		} else {
 			merged = append(merged, r)

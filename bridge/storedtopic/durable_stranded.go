@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/warning"
 )
 
-// reportStranded warns about the subscriptions whose client seems to have returned with another identity. known lacks
-// the times of the oldest messages, so reportStranded fetches them if it finds a candidate.
+// reportStranded warns about the subscriptions whose client seems to have returned with another identity or naming.
+// known lacks the times of the oldest messages, so reportStranded fetches them if it finds a candidate.
 func (m *Manager) reportStranded(known map[string]map[string]Durable) {
 	var subs []Durable
 	for _, byConsumer := range known {
@@ -31,9 +31,9 @@ func (m *Manager) reportStranded(known map[string]map[string]Durable) {
 	m.cfg.Warnings.Replace(warning.StrandedSubscription, texts)
 }
 
-// findStranded returns a text, by ID, for each subscription that had a backlog when another identity created one with
-// the same name and topic, and that has been unused since. A name that more than two subscriptions have is taken for
-// one that each user has, unless the client-id forms a pair.
+// findStranded returns a text, by ID, for each subscription that had a backlog when another identity or naming created
+// one with the same name and topic, and that has been unused since. A name that more than two subscriptions have is
+// taken for one that each user has, unless the client-id forms a pair.
 func (m *Manager) findStranded(subs []Durable) map[string]string {
 	groups, texts, attached := map[[3]string][]Durable{}, map[string]string{}, m.AttachedDurables()
 	for _, s := range subs {
@@ -46,10 +46,11 @@ func (m *Manager) findStranded(subs []Durable) map[string]string {
 		slices.SortFunc(pair, func(a, b Durable) int { return a.CreatedAt.Compare(b.CreatedAt) })
 		older, newer := &pair[0], &pair[len(pair)-1]
 		hasOtherClientID := older.ClientID != "" && newer.ClientID != "" && older.ClientID != newer.ClientID
-		if len(pair) == 2 && older.identity() != newer.identity() && !hasOtherClientID && older.Backlog > 0 &&
+		isOther := older.identity() != newer.identity() || older.info.Config.Metadata[namingKey] != newer.info.Config.Metadata[namingKey]
+		if len(pair) == 2 && isOther && !hasOtherClientID && older.Backlog > 0 &&
 			!older.OldestMessageAt.After(newer.CreatedAt) && !older.LastActiveAt.After(newer.CreatedAt) && !slices.Contains(attached, older.DurableKey) {
 			texts[older.ID()] = fmt.Sprintf("%s of %.60q has %d messages, which the newer subscription of %.60q with the same name does not "+
-				"receive; if the login has changed, consume them with the old one; see `natstomp subscriptions show %s`",
+				"receive; if the login or the header that names it has changed, consume them with the old one; see `natstomp subscriptions show %s`",
 				older.describe(), older.identity(), older.Backlog, newer.identity(), older.ID())
 		}
 	}

@@ -61,6 +61,18 @@ func TestLoginsStrandSubscription(t *testing.T) {
 	})
 }
 
+func TestOtherNamingStrandsSubscription(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		s := startConsoleServer(t, shopPolicy, nil)
+		leaveSubscription(s.connect("svc"), "/topic/shop.a", true, "activemq.subscriptionName", "billing")
+		leaveSubscription(s.connect("svc"), "/topic/shop.a", false, "durable", "true")
+		if got := s.strandedWarnings(); len(got) != 1 {
+			t.Errorf("got %q, want one warning", got)
+		}
+	})
+}
+
 // TestRenamedUserStrandsSubscription checks which subscriptions of the same name cause a warning, and what ends it.
 func TestRenamedUserStrandsSubscription(t *testing.T) {
 	t.Parallel()

@@ -46,6 +46,22 @@ func TestFailedUpdateIsApplied(t *testing.T) {
 	expectDefect(t, info.Config.MaxMsgs == 7, notFixed, "cluster.Locker.HasFailedUpdate can be removed")
 }
 
+// TestRecreatedStreamInheritsMessages deletes a stream while the files of an earlier stream of that name are still
+// being removed, and creates it again.
+//
+// Expected: the new stream is empty. Actual: it has the old messages. The server deletes a stream by renaming its
+// directory, and ignores the error if the new name is taken.
+func TestRecreatedStreamInheritsMessages(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{})
+	n.createStream(jetstream.StreamConfig{Name: "S"})
+	n.publish(1, 10)
+	check(t, os.MkdirAll(n.streamFile("../.S/msgs"), 0o700))
+	check(t, n.js.DeleteStream(t.Context(), "S"))
+	s := n.createStream(jetstream.StreamConfig{Name: "S"})
+	expectDefect(t, s.CachedInfo().State.Msgs > 0, notFixed, "backup.Node.MigrateDirectory needs only one attempt")
+}
+
 // TestKeyChangeHidesUnusedStream creates an encrypted stream, and restarts the server with a new key and prev_key.
 //
 // Expected: the stream is converted. Actual: the server cannot convert an empty block, and starts without the stream.

@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"bridge/cluster"},
 	{"bridge/stream"},
 	{"bridge/dispatch", "bridge/rpc"},
-	{"bridge/broker", "bridge/internal/..."},
+	{"bridge/broker", "bridge/dataformat", "bridge/internal/..."},
 	{"bridge/certexpiry", "bridge/message", "bridge/network", "bridge/share", "bridge/warning"},
 	{"router/..."},
 	{"connector/adminapi", "connector/config", "connector/frame"},
@@ -28,7 +28,7 @@ var layers = [][]string{
 // path applies. Add a library here when you introduce it.
 var importersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go":                 {"bridge/..."},
-	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "bridge/dataformat"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
 	"github.com/klauspost/compress":              {"bridge/backup"},

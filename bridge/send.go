@@ -452,6 +452,9 @@ func (b *Bridge) IsStored(route router.Route) bool {
 
 // resolveStreamAndSubject returns the stream and subject in which a SEND is stored. It creates the stream if necessary.
 func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject string, expiry queue.Expiry, err error) {
+	if err := b.cfg.Broker.CheckDataFormat(s.Route.Channel); err != nil {
+		return nil, "", expiry, err
+	}
 	switch route := s.Route; {
 	case route.Binding != nil && route.Pattern != router.Events:
 		st, subject, err = b.Streams.BoundStreamAndSubject(route)

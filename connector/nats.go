@@ -9,8 +9,10 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/storecheck"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
@@ -56,7 +58,7 @@ func (s *Server) natsMode() string {
 // initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails in a cluster or
 // with an external server, initNATS returns nil and retries in the background until serverCtx is done. Clients are
 // rejected until an attempt succeeds. After that, natstomp's streams are checked until serverCtx is done. If the first
-// attempt finds a server that is too old, initNATS fails.
+// attempt finds a problem that needs an operator, initNATS fails.
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declaredQueues []router.Route
 	for _, name := range s.cfg.Queues.Declare {
@@ -73,9 +75,16 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,
 	})
 	err := s.tryInitNATS(ctx, declaredQueues, checker)
-	if err != nil && !s.broker.IsShared() || errors.Is(err, broker.ErrServerTooOld) || errors.Is(err, router.ErrSharedBinding) {
+	if err != nil && (!s.broker.IsShared() || needsOperator(err)) {
 		return err
 	}
+	s.wg.Go(func() {
+		if s.migrator.Run(serverCtx) {
+			s.retryWithBackoff(serverCtx, "failed to apply the configuration after the migration; retrying", func() error {
+				return errors.Join(s.bridge.InitShared(serverCtx), s.declareQueues(declaredQueues))
+			})
+		}
+	})
 	s.wg.Go(func() {
 		if err != nil {
 			s.retryWithBackoff(serverCtx, "NATS is not ready; retrying", func() error {
@@ -89,6 +98,12 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		checker.Run(serverCtx)
 	})
 	return nil
+}
+
+// needsOperator reports whether an error of tryInitNATS will not go away by itself.
+func needsOperator(err error) bool {
+	_, isAmbiguous := errors.AsType[*dataformat.AmbiguousError](err)
+	return isAmbiguous || errors.Is(err, dataformat.ErrNewer) || errors.Is(err, broker.ErrServerTooOld) || errors.Is(err, router.ErrSharedBinding)
 }
 
 // handleNATSReconnect resumes the work that was waiting for a connection to NATS.
@@ -116,11 +131,16 @@ func (s *Server) handleMajorityChange(err error) {
 
 // tryInitNATS is a single attempt of initNATS. On success it sets s.natsInitialized.
 func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route, checker *storecheck.Checker) error {
-	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
-	defer cancel()
-	if err := s.broker.ProbeJetStream(ctx); err != nil {
+	probeCtx, cancelProbe := context.WithTimeout(ctx, natsInitTimeout)
+	defer cancelProbe()
+	if err := s.broker.ProbeJetStream(probeCtx); err != nil {
 		return err
 	}
+	if err := s.migrator.Load(ctx); err != nil { // This can take long if the data has no format number.
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
+	defer cancel()
 	s.updateMaxBodySize()
 	if err := s.bridge.InitShared(ctx); err != nil {
 		return err
@@ -128,16 +148,24 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 	if err := checker.CheckOverlaps(ctx); err != nil {
 		return err
 	}
-	for _, route := range declaredQueues {
-		if err := s.bridge.Queues.Ensure(route, ""); err != nil {
-			return fmt.Errorf("queues.declare: %w", err)
-		}
+	if err := s.declareQueues(declaredQueues); err != nil {
+		return err
 	}
 	s.bridge.StoredTopics.CreateStore(ctx)
 	if err := checker.RefuseSharedBindings(ctx); err != nil {
 		return err
 	}
 	s.natsInitialized.Store(true)
+	return nil
+}
+
+// declareQueues creates the queues of queues.declare, except those that must wait for a migration.
+func (s *Server) declareQueues(routes []router.Route) error {
+	for _, route := range routes {
+		if err := s.bridge.Queues.Ensure(route, ""); err != nil && !errors.Is(err, broker.ErrMigrationPending) {
+			return fmt.Errorf("queues.declare: %w", err)
+		}
+	}
 	return nil
 }
 
@@ -272,8 +300,12 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.backups = s.newBackupNode()
+	s.migrator = backup.NewMigrator(s.backups)
 	s.env.Backend, s.env.Watches = backend.New(s.bridge, s.redoLog, b), &s.bridge.Queues.Watches
 	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
+	if err == nil && !b.IsShared() {
+		err = s.backups.MigrateDirectory(ctx)
+	}
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}

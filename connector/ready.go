@@ -54,6 +54,8 @@ func (s *Server) checkCanOpenSessions() error {
 		return *s.failure.Load()
 	case s.env.Backend.Ready() != nil:
 		return s.env.Backend.Ready()
+	case s.migrator.CheckReady() != nil:
+		return s.migrator.CheckReady()
 	case !s.natsInitialized.Load():
 		return fmt.Errorf("%w: queues have not been loaded yet", broker.ErrNotReady)
 	case s.backups.CheckNotRestoring() != nil:

@@ -56,6 +56,7 @@ type Server struct {
 	redoLog             *transaction.Log
 	nodeGroup           *cluster.Group
 	backups             *backup.Node
+	migrator            *backup.Migrator
 	userRelay           *topic.UserRelay   // forwards messages for /user destinations to other nodes
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
 	stopping            <-chan struct{}    // closed by stopBackgroundTasks

@@ -29,8 +29,8 @@ Earlier releases have stored these formats, and use them with this build during 
   - A missing line (-) breaks old data or old nodes, unless only a Go name that is not encoded has changed, or the line
     concerns neither stored data nor other nodes. Delete such a line by hand. Otherwise undo the change, and add a new
     field, value or subject beside the old one. gob encodes the names of fields, and so does JSON without a tag.
-  - If an older release would misread the new data, also raise storeFormat in bridge/broker and formatVersion in
-    bridge/backup, and keep reading the earlier formats.`
+  - If an older release would misread the new data, also raise Current in bridge/dataformat and add a step there.
+    Raise formatVersion in bridge/backup only if the file or the manifest of a backup changes.`
 
 // TestFrozenFormats finds in the source code what natstomp stores or sends to other nodes, and compares it with
 // testdata/formats.txt, which has these kinds of lines:
@@ -67,7 +67,8 @@ func TestSubjectsBetweenNodes(t *testing.T) {
 	listed := findAll("`([a-z_.]+)[^`]*`", firstColumn)
 	used := findAll(`"_natstomp\.([a-z_.]+)`, readFile(t, formatsFile))
 	// These are inboxes, the subjects of streams, and prefixes or examples of the listed subjects.
-	unlisted := findAll(`(\S+)`, "_inbox a. barrier. probe. health once. redo. topics durable_topics nodes. dispatch. users.nobody")
+	unlisted := findAll(`(\S+)`, "_inbox a. barrier. probe. health once. redo. topics durable_topics nodes. dispatch. users.nobody "+
+		"format migration. restoring.")
 	if diff := linesNotIn(used, listed, "- ") + linesNotIn(slices.Concat(listed, unlisted), used, "+ "); diff != "" {
 		t.Errorf("in docs/architecture.md, remove (-) or add (+) these subjects between nodes:\n%s", diff)
 	}

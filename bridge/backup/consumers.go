@@ -17,12 +17,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// readConsumers returns the consumers of a topic stream that belong in a backup. Each is positioned before its oldest
-// unacked message. Call it before the snapshot of the messages, so that no position is ahead of the snapshot.
+// readConsumers returns the consumers of a stream for which isWanted is true. Each is positioned before its oldest
+// unacked message. Call it before the snapshot of the messages, so that no position is ahead of the snapshot. It fails
+// if it cannot read a consumer for whose name isRequired is true, and leaves out any other such consumer.
 //
 // JetStream can include the consumers in a snapshot, but the snapshot then fails if a consumer is deleted meanwhile or
 // is on a server that is down. Ordinary replays by clients can cause both failures.
-func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers []server.SnapshotConsumerState, err error) {
+func (n *Node) readConsumers(ctx context.Context, streamName string, isWanted func(*server.ConsumerConfig) bool, isRequired func(name string) bool) (consumers []server.SnapshotConsumerState, err error) {
 	names, err := n.listNames("CONSUMER.NAMES." + streamName)
 	if err != nil {
 		return nil, fmt.Errorf("listing the consumers: %w", err)
@@ -37,10 +38,10 @@ func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers 
 		err := stream.TryInParallel(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
 			c, err := n.readConsumer(streamName, name)
 			if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
-				if strings.HasPrefix(name, storedtopic.ConsumerPrefix) {
+				if isRequired(name) {
 					return fmt.Errorf("reading consumer %s: %w", name, err)
 				}
-				n.cfg.Logger.Warn("the backup leaves out an unavailable NATS consumer that is not a durable subscription",
+				n.cfg.Logger.Warn("leaving out an unavailable NATS consumer that is not a durable subscription",
 					"stream", streamName, "consumer", name, "err", err)
 				return nil
 			}
@@ -48,19 +49,36 @@ func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers 
 			defer mu.Unlock()
 			if err != nil {
 				missingNames = append(missingNames, name)
-			} else if isDurablePullConsumer(c.ConsumerConfig) {
+			} else if isWanted(c.ConsumerConfig) {
 				consumers = append(consumers, c)
 			}
 			return nil
 		})
-		if names = missingNames; err != nil || len(names) == 0 || attempt == maxAttempts {
+		if names = missingNames; err != nil || len(names) == 0 {
 			return consumers, err
+		}
+		if attempt == maxAttempts {
+			return consumers, n.checkAreDeleted(streamName, names, isRequired)
 		}
 		if err := sleep(ctx, retryDelay); err != nil {
 			return nil, err
 		}
 	}
 }
+
+// checkAreDeleted returns an error if a stream still lists a required one of the consumers that were not found.
+func (n *Node) checkAreDeleted(streamName string, missingNames []string, isRequired func(name string) bool) error {
+	names, err := n.listNames("CONSUMER.NAMES." + streamName)
+	for _, name := range missingNames {
+		if isRequired(name) && slices.Contains(names, name) {
+			return fmt.Errorf("%w: the consumer %s of stream %s is unavailable", stream.ErrTimeout, name, streamName)
+		}
+	}
+	return err
+}
+
+// isSubscriptionName reports whether a consumer is a durable subscription.
+func isSubscriptionName(name string) bool { return strings.HasPrefix(name, storedtopic.ConsumerPrefix) }
 
 func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerState, error) {
 	var info struct {
@@ -85,8 +103,10 @@ func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerSta
 // isDurablePullConsumer reports whether a consumer belongs in a backup and in a restore. A push consumer would make
 // NATS publish on a subject that the file chooses.
 func isDurablePullConsumer(cfg *server.ConsumerConfig) bool {
-	return cfg.Durable != "" && cfg.DeliverSubject == "" && !cfg.Direct
+	return isDurableConsumer(cfg) && cfg.DeliverSubject == ""
 }
+
+func isDurableConsumer(cfg *server.ConsumerConfig) bool { return cfg.Durable != "" && !cfg.Direct }
 
 // isServerMetadata reports whether NATS has added an entry to the metadata of a stream or consumer.
 func isServerMetadata(key, _ string) bool { return strings.HasPrefix(key, "_nats.") }

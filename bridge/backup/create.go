@@ -53,7 +53,9 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 // write writes a backup of the streams to w.
 func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
 	c := &creation{Node: n, zip: zip.NewWriter(w)}
-	c.Format, c.Summary.StartedAt = formatVersion, time.Now().UTC()
+	c.Format = formatVersion
+	c.DataFormat = n.cfg.Broker.DataFormat().Format
+	c.Summary.StartedAt = time.Now().UTC()
 	if err := c.saveTransactions(ctx); err != nil {
 		return Summary{}, err
 	}
@@ -194,7 +196,7 @@ func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamC
 	}
 	var consumers []server.SnapshotConsumerState
 	if kind == topicStream && readConsumersFirst {
-		if consumers, err = c.readConsumers(ctx, current.Name); err != nil {
+		if consumers, err = c.readConsumers(ctx, current.Name, isDurablePullConsumer, isSubscriptionName); err != nil {
 			return err
 		}
 	}
@@ -218,12 +220,12 @@ func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamC
 
 // saveSnapshot copies a snapshot from r to w, and adds consumers to it. It adds the content to summary.
 func saveSnapshot(w io.Writer, r io.Reader, consumers []server.SnapshotConsumerState, summary *Summary) error {
-	in, err := newSnapshotReader(r)
+	in, err := newSnapshotReader(r, nil)
 	if err != nil {
 		return err
 	}
-	for _, c := range consumers { // A subscription can start at a sequence that the stream has yet to reach.
-		c.Delivered.Stream, c.AckFloor.Stream = min(c.Delivered.Stream, in.state.LastSeq), min(c.AckFloor.Stream, in.state.LastSeq)
+	for _, c := range consumers {
+		in.adaptConsumer(c)
 	}
 	consumers = slices.AppendSeq(consumers, in.consumers())
 	summary.Subscriptions += len(consumers)

@@ -20,5 +20,9 @@
 //
 // If step 4 or 5 fails, the restored streams are deleted again.
 //
+// The package also applies the steps of package dataformat, because both need snapshots. A restore converts the
+// snapshots as it reads them. The streams of a server are rewritten (migrate_streams.go, rewrite*.go), by
+// [Node.MigrateDirectory] on a single node and by a [Migrator] on shared NATS.
+//
 // This package is not a supported API and may change in any release.
 package backup

@@ -79,12 +79,12 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 	)
 	err := stream.TryInParallel(ctx, maxParallelRequests, r.replaced, func(_ context.Context, s *plannedStream) error {
 		existing, err := r.findExisting(s)
-		if existing != nil && existing.content != "" && !r.replace {
+		if existing != nil && existing.content != "" && !r.options.Replace {
 			mu.Lock()
 			defer mu.Unlock()
 			conflicts = append(conflicts, r.describe(&s.config)+" ("+existing.content+")")
 		}
-		if err != nil || !r.replace {
+		if err != nil || !r.options.Replace {
 			return err
 		}
 		return r.checkSubjectsAreFree(s)
@@ -99,17 +99,9 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 // JetStream would reject s only after the restore has deleted the existing queues.
 func (r *restoration) checkSubjectsAreFree(s *plannedStream) error {
 	for _, subject := range s.config.Subjects {
-		var names []string
-		err := r.streams.Retry(func(ctx context.Context) error {
-			lister := r.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
-			names = nil
-			for name := range lister.Name() {
-				names = append(names, name)
-			}
-			return lister.Err()
-		})
+		names, err := r.streamsOfSubject(subject)
 		if err != nil {
-			return fmt.Errorf("looking up the streams of the subject %s: %w", subject, err)
+			return err
 		}
 		for _, name := range names {
 			if !slices.ContainsFunc(r.planned, func(other *plannedStream) bool { return other.config.Name == name }) {
@@ -119,6 +111,22 @@ func (r *restoration) checkSubjectsAreFree(s *plannedStream) error {
 		}
 	}
 	return nil
+}
+
+// streamsOfSubject returns the names of the streams whose subjects overlap subject.
+func (n *Node) streamsOfSubject(subject string) (names []string, err error) {
+	err = n.streams.Retry(func(ctx context.Context) error {
+		lister := n.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
+		names = nil
+		for name := range lister.Name() {
+			names = append(names, name)
+		}
+		return lister.Err()
+	})
+	if err != nil {
+		return nil, fmt.Errorf("looking up the streams of the subject %s: %w", subject, err)
+	}
+	return names, nil
 }
 
 func conflictError(conflicts ...string) error {
@@ -134,7 +142,7 @@ func (r *restoration) deleteExisting(s *plannedStream) error {
 	if existing == nil {
 		return err
 	}
-	if r.replace {
+	if r.options.Replace {
 		return r.deleteStream(s.config.Name)
 	}
 	// Native NATS clients are not paused. Make the stream reject their messages before its content is checked.

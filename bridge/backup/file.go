@@ -11,11 +11,14 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/dataformat"
 )
 
 const (
-	// formatVersion changes when an older natstomp would misread a backup.
-	formatVersion = 2
+	// formatVersion changes when an older natstomp would misread the file or its manifest. The streams have a number of
+	// their own, manifest.DataFormat.
+	formatVersion = 3
 	// manifestName is the name of the last entry in the ZIP file.
 	manifestName = "manifest.json"
 	// maxIndexBytes limits the manifest and the directory of the ZIP file, which are both read into memory.
@@ -24,9 +27,11 @@ const (
 
 // manifest lists the content of a backup. The ZIP file can also have entries that are left over from failed attempts.
 type manifest struct {
-	Format  int           `json:"format"`
-	Summary Summary       `json:"summary"`
-	Streams []savedStream `json:"streams"`
+	Format int `json:"format"`
+	// DataFormat is the format of the streams. Earlier backups lack it; see dataformat.OfBackup.
+	DataFormat int           `json:"data_format"`
+	Summary    Summary       `json:"summary"`
+	Streams    []savedStream `json:"streams"`
 	// Transactions holds the IDs of the redo records to restore. The other records in the snapshot are either finished
 	// or newer than the backup.
 	Transactions []string `json:"transactions"`
@@ -106,8 +111,15 @@ func (f *file) readManifest(size int64) error {
 		decodeErr = json.NewDecoder(io.LimitReader(r, maxIndexBytes)).Decode(&f.manifest)
 		return nil
 	})
-	if err == nil && f.Format != formatVersion && (decodeErr == nil || f.Format != 0) {
-		return refusef("the backup has format %d, but this version of natstomp reads format %d", f.Format, formatVersion)
+	const newer = "the backup has %s %d, but this version of natstomp reads format %d and older ones; %v"
+	switch {
+	case err != nil:
+	case f.Format > formatVersion:
+		return refusef(newer, "format", f.Format, formatVersion, dataformat.ErrNewer)
+	case f.DataFormat > dataformat.Current:
+		return refusef(newer, "data of format", f.DataFormat, dataformat.Current, dataformat.ErrNewer)
+	case decodeErr == nil && (f.Format < 1 || f.DataFormat < 0):
+		return errors.New("the manifest has no valid format")
 	}
 	return cmp.Or(err, decodeErr)
 }

@@ -118,9 +118,9 @@ func TestOtherFormatChangesNothing(t *testing.T) {
 	n.send("/queue/a", "recent")
 	c := n.connect()
 	for manifest, want := range map[string]string{
-		`{"format":1}`:              "has format 1, but",
-		`{"format":3}`:              "has format 3, but",
-		`{"streams":{},"format":3}`: "has format 3, but",
+		`{"format":4}`:                 "has format 4, but this version of natstomp reads format 3",
+		`{"streams":{},"format":4}`:    "has format 4, but",
+		`{"format":3,"data_format":3}`: "has data of format 3, but this version of natstomp reads format 2",
 	} {
 		var file bytes.Buffer // Writes to memory cannot fail.
 		w := zip.NewWriter(&file)

@@ -110,6 +110,9 @@ func (n *Node) begin(ctx context.Context) (_ context.Context, end func(), err er
 	if err := n.CheckNotRestoring(); err != nil {
 		return nil, nil, refusal(err.Error())
 	}
+	if err := n.cfg.Broker.CheckDataFormat(""); err != nil {
+		return nil, nil, refusal(err.Error())
+	}
 	if isOldServer(n.cfg.Broker.ServerVersion()) {
 		return nil, nil, errOldServer
 	}

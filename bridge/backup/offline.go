@@ -29,8 +29,8 @@ type Directory struct {
 	AllowDamage bool
 }
 
-// Create writes a backup of the directory to w. It runs a NATS server without ports on a temporary copy. It does not
-// start the Bridge, so no setting is applied to the streams, and no message moves.
+// Create writes a backup of the directory to w. It runs a NATS server without ports on a temporary copy, and
+// migrates that copy. It does not start the Bridge, so no setting is applied to the streams, and no message moves.
 func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	r, err := router.New(d.Destinations)
 	if err != nil {
@@ -69,6 +69,10 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	br := bridge.New(bridge.Config{Broker: b, Router: r, Logger: log})
 	defer br.Streams.Stop()
 	redo := transaction.New(transaction.Config{Broker: b, Bridge: br})
-	_, err = New(Config{Broker: b, Bridge: br, Redo: redo, Router: r, Logger: log}).write(ctx, w)
+	n := New(Config{Broker: b, Bridge: br, Redo: redo, Router: r, Logger: log})
+	if err := n.MigrateDirectory(ctx); err != nil {
+		return err
+	}
+	_, err = n.write(ctx, w)
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server/archive"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 )
@@ -26,6 +27,8 @@ const (
 	fileOverheadBytes, fileHeaderLengthBytes = 34, 4
 	// maxSequencesInMemory limits the range of sequences of a stream in memory, which records each deleted message.
 	maxSequencesInMemory = 1 << 30
+	// payloadAdvice is the way out if a stored message is larger than NATS now accepts.
+	payloadAdvice = "raise limits.body, or max_payload of an external server"
 )
 
 // plannedStream is a stream of a backup that has passed all checks.
@@ -33,6 +36,8 @@ type plannedStream struct {
 	entry  string
 	kind   streamKind
 	config jetstream.StreamConfig
+	// migration is nil if the backup has the current format.
+	migration *dataformat.StreamMigration
 	// hasNewSubject is true for a queue that had another subject prefix. Its messages get the first subject of config.
 	hasNewSubject bool
 	// state describes the messages and consumers that are restored.
@@ -52,14 +57,22 @@ type expiringConsumer struct {
 func (r *restoration) plan(ctx context.Context) error {
 	slices.Sort(r.file.Transactions)
 	r.summary = Summary{StartedAt: r.file.Summary.StartedAt, Transactions: len(r.file.Transactions)}
+	migration, err := r.findMigration(ctx)
+	if err != nil {
+		return err
+	}
 	isPlanned := make(map[string]bool)
 	for _, saved := range r.file.Streams {
-		s := &plannedStream{entry: saved.Entry, kind: r.kindOf(&saved.Config)}
+		s := &plannedStream{entry: saved.Entry}
+		if migration != nil {
+			s.migration = migration.Stream(saved.Config.Name)
+			saved.Config = s.migration.Config
+		}
+		s.kind = r.kindOf(&saved.Config)
 		if s.kind == foreignStream || isPlanned[saved.Config.Name] {
 			return fmt.Errorf("%w: unexpected stream %.100q", ErrInvalid, saved.Config.Name)
 		}
 		isPlanned[saved.Config.Name] = true
-		var err error
 		if s.config, err = r.restoredConfig(&saved.Config, s.kind); err != nil {
 			return err
 		}
@@ -81,9 +94,59 @@ func (r *restoration) plan(ctx context.Context) error {
 	return nil
 }
 
+// findMigration returns the migration of the backup, or nil if it has the current format.
+func (r *restoration) findMigration(ctx context.Context) (*dataformat.Migration, error) {
+	format := dataformat.OfBackup(r.file.Format, r.file.DataFormat)
+	if r.options.DataFormat != 0 && format == dataformat.Unknown {
+		format = r.options.DataFormat
+	}
+	if format == dataformat.Current {
+		return nil, nil
+	}
+	streams := make([]dataformat.Stream, len(r.file.Streams))
+	for i, saved := range r.file.Streams {
+		streams[i].Config = saved.Config
+		if err := r.file.readEntry(saved.Entry, func(entry io.Reader) error { return describeSnapshot(ctx, &streams[i], entry) }); err != nil {
+			return nil, cmp.Or(ctx.Err(), fmt.Errorf("%w: stream %.100q: %w", ErrInvalid, saved.Config.Name, err))
+		}
+	}
+	if format == dataformat.Unknown {
+		var err error
+		if format, err = dataformat.Detect(r.cfg.Router, streams); err != nil {
+			return nil, refusef("%v; repeat the restore with --data-format 1 or --data-format 2", err)
+		}
+	}
+	migration, err := dataformat.NewMigration(format, r.cfg.Router, streams)
+	if err != nil {
+		return nil, refusal(err.Error())
+	}
+	return migration, nil
+}
+
+// describeSnapshot adds the consumers and subjects in a snapshot to s.
+func describeSnapshot(ctx context.Context, s *dataformat.Stream, entry io.Reader) error {
+	snapshot, err := newSnapshotReader(entry, nil)
+	if err != nil {
+		return err
+	}
+	for c := range snapshot.consumers() {
+		s.Consumers = append(s.Consumers, c.ConsumerConfig)
+	}
+	const maxSubjects = 10_000 // They only serve to detect the format.
+	for m := range snapshot.messages() {
+		if ctx.Err() != nil || len(s.Subjects) == maxSubjects {
+			return ctx.Err()
+		}
+		if dataformat.MayChange(m.Name) {
+			s.Subjects = append(s.Subjects, m.Name)
+		}
+	}
+	return snapshot.err
+}
+
 // checkSnapshot checks the snapshot of s. It completes s and the summary.
 func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry io.Reader) error {
-	snapshot, err := newSnapshotReader(entry)
+	snapshot, err := newSnapshotReader(entry, s.migration)
 	if err != nil {
 		return err
 	}
@@ -106,8 +169,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case len(data) > maxPayload:
-			return refusef("a message of %s has %d bytes, but NATS accepts only %d; raise limits.body, or max_payload of an external server",
-				r.describe(&s.config), len(data), maxPayload)
+			return refusef("a message of %s has %d bytes, but NATS accepts only %d; %s", r.describe(&s.config), len(data), maxPayload, payloadAdvice)
 		case s.kind == redoStream:
 			if err := records.Add(m.Name, data[m.HeaderSize:]); err != nil {
 				return err
@@ -171,7 +233,7 @@ func (r *restoration) isRestored(s *plannedStream, m *archive.Header) bool {
 
 // copySnapshot writes the snapshot of s as it is restored.
 func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, entry io.Reader) error {
-	in, err := newSnapshotReader(entry)
+	in, err := newSnapshotReader(entry, s.migration)
 	if err != nil {
 		return err
 	}

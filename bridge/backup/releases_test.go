@@ -123,11 +123,11 @@ func checksums(t *testing.T, dir string) map[string]string {
 
 // unpackRelease returns the option that makes a node use a copy of the data.
 func unpackRelease(t *testing.T, d *release.Data) option {
-	dir := d.Unpack(t, natstest.StoreDir(t))
 	if d.Kind != release.External {
+		dir := d.Unpack(t, natstest.StoreDir(t))
 		return func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir }
 	}
-	external := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: dir})
+	external := serveRelease(t, d, &server.Options{})
 	return func(c *connector.Config) { c.NATS.URL = external.ClientURL() }
 }
 
@@ -161,6 +161,11 @@ func openReleaseTwice(t *testing.T, d *release.Data) *node {
 func (n *node) describeStreams() map[string]string {
 	poll.Until(n.t, n.Ready)
 	time.Sleep(time.Second)
+	return n.describeStoppedStreams()
+}
+
+// describeStoppedStreams is like describeStreams, but needs only NATS to run.
+func (n *node) describeStoppedStreams() map[string]string {
 	descriptions := map[string]string{}
 	add := func(name string, values ...any) {
 		text, err := json.Marshal(values)

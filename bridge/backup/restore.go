@@ -25,11 +25,20 @@ const (
 	minReplicationTimeout, minReplicationBytesPerSecond = time.Minute, 1 << 20
 )
 
+// RestoreOptions are the choices of the operator who restores a backup.
+type RestoreOptions struct {
+	// Replace allows the restore to overwrite messages and durable subscriptions.
+	Replace bool
+	// DataFormat is the format of the streams in a backup that does not state it. It is 0 if the content must show it,
+	// and at most dataformat.LastUnnumbered.
+	DataFormat int
+}
+
 // restoration is a restore that is running.
 type restoration struct {
 	*Node
 	file    *file
-	replace bool
+	options RestoreOptions
 	planned []*plannedStream // sorted by kind
 	// replaced lists the streams that the restore overwrites or deletes: those in planned, and the redo stream even if
 	// the backup has none. The old redo stream must be deleted, because its records and deduplication IDs belong to
@@ -43,21 +52,24 @@ type restoration struct {
 // Clients are disconnected and refused until it ends. Streams that are not in the backup stay as they are, except for
 // the redo stream.
 //
-// A stream that has messages or durable subscriptions is overwritten only if replace is true. Otherwise the error
+// A stream that has messages or durable subscriptions is overwritten only with options.Replace. Otherwise the error
 // matches ErrRefused. Restore also returns ErrRefused if the backup needs different server settings. A damaged backup
 // gives ErrInvalid. After any error, the streams that were restored so far are deleted.
-func (n *Node) Restore(ctx context.Context, source io.Reader, replace bool) (Summary, error) {
+func (n *Node) Restore(ctx context.Context, source io.Reader, options RestoreOptions) (Summary, error) {
 	ctx, end, err := n.begin(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
 	defer end()
+	if n.cfg.Broker.DataFormat() != currentFormat {
+		return Summary{}, refusef("%v; finish the upgrade of all nodes first", broker.ErrMigrationPending)
+	}
 	f, err := n.receiveFile(source)
 	if err != nil {
 		return Summary{}, err
 	}
 	defer f.close()
-	r := &restoration{Node: n, file: f, replace: replace}
+	r := &restoration{Node: n, file: f, options: options}
 	if err := r.plan(ctx); err != nil {
 		return Summary{}, err
 	}
@@ -150,14 +162,8 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 		}
 	}
 	err := stream.TryInParallel(ctx, maxParallelRequests, r.planned, func(ctx context.Context, s *plannedStream) error {
-		deadline := time.Now().Add(replicationTimeout(s.state.Bytes))
-		for err := r.checkReplicated(ctx, s); err != nil; err = r.checkReplicated(ctx, s) {
-			if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
-				return fmt.Errorf("waiting for the replicas of %s: %w", r.describe(&s.config), err)
-			}
-		}
-		if s.kind != topicStream {
-			return nil
+		if err := r.waitForReplicas(ctx, s); err != nil || s.kind != topicStream {
+			return err
 		}
 		for _, c := range s.expiringConsumers {
 			if !r.cfg.Broker.IsShared() { // A missing record matters only after a crash during the expiry.
@@ -202,11 +208,21 @@ func (r *restoration) createQueueConsumers(ctx context.Context) error {
 	})
 }
 
+func (n *Node) waitForReplicas(ctx context.Context, s *plannedStream) error {
+	deadline := time.Now().Add(replicationTimeout(s.state.Bytes))
+	for err := n.checkReplicated(ctx, s); err != nil; err = n.checkReplicated(ctx, s) {
+		if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
+			return fmt.Errorf("waiting for the replicas of %s: %w", n.describe(&s.config), err)
+		}
+	}
+	return nil
+}
+
 // checkReplicated returns nil if a stream and its consumers have leaders, and their running replicas are current.
-func (r *restoration) checkReplicated(ctx context.Context, s *plannedStream) error {
+func (n *Node) checkReplicated(ctx context.Context, s *plannedStream) error {
 	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	handle, err := r.cfg.Broker.JS.Stream(ctx, s.config.Name)
+	handle, err := n.cfg.Broker.JS.Stream(ctx, s.config.Name)
 	if err != nil {
 		return err
 	}

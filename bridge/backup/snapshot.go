@@ -13,6 +13,8 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats-server/v2/server/archive"
+
+	"github.com/natstomp/natstomp/bridge/dataformat"
 )
 
 // A snapshot is an S2-compressed archive in the format of nats-server 2.15. It has an entry with the stream's state,
@@ -32,13 +34,15 @@ var errSnapshotFormat = errors.New("the snapshot has an unknown format")
 // snapshotReader reads a snapshot. Call consumers first, and then messages.
 type snapshotReader struct {
 	archive *archive.Reader
-	state   server.StreamState
-	data    []byte // the content of the current entry
-	err     error  // why consumers or messages ended early
+	// migration converts the consumers and messages. It is nil if they have the current format.
+	migration *dataformat.StreamMigration
+	state     server.StreamState
+	data      []byte // the content of the current entry
+	err       error  // why consumers or messages ended early
 }
 
-func newSnapshotReader(r io.Reader) (*snapshotReader, error) {
-	s := &snapshotReader{archive: archive.NewReader(s2.NewReader(r))}
+func newSnapshotReader(r io.Reader, migration *dataformat.StreamMigration) (*snapshotReader, error) {
+	s := &snapshotReader{archive: archive.NewReader(s2.NewReader(r)), migration: migration}
 	header := s.next()
 	if errors.Is(s.err, archive.ErrInvalidArchive) || header != nil && header.Name != stateEntryName {
 		return nil, errSnapshotFormat
@@ -84,6 +88,18 @@ func (s *snapshotReader) next() *archive.Header {
 // consumers yields the consumers that belong in a restore, with the settings that they need there.
 func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 	return func(yield func(server.SnapshotConsumerState) bool) {
+		for c := range s.durableConsumers() {
+			c.Replicas, c.MemoryStorage = 0, false // Use the replicas and storage of the stream.
+			if isDurablePullConsumer(c.ConsumerConfig) && !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+// durableConsumers is like consumers, but includes push consumers, and leaves the replicas and the storage as they are.
+func (s *snapshotReader) durableConsumers() iter.Seq[server.SnapshotConsumerState] {
+	return func(yield func(server.SnapshotConsumerState) bool) {
 		for range s.state.Consumers {
 			var c server.SnapshotConsumerState
 			if s.next() == nil {
@@ -95,16 +111,28 @@ func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 			if s.err != nil {
 				return
 			}
-			if !isDurablePullConsumer(c.ConsumerConfig) {
-				continue
-			}
-			c.Name, c.Replicas, c.MemoryStorage = c.Durable, 0, false // Use the replicas and storage of the stream.
-			skipRemovedMessages(c.ConsumerState, max(s.state.FirstSeq, 1)-1)
-			if !yield(c) {
+			if isDurableConsumer(c.ConsumerConfig) && s.adaptConsumer(c) && !yield(c) {
 				return
 			}
 		}
 	}
+}
+
+// adaptConsumer migrates a consumer, and fits its position to the snapshot. It returns false if the migration leaves
+// the consumer out.
+func (s *snapshotReader) adaptConsumer(c server.SnapshotConsumerState) (isKept bool) {
+	if s.migration != nil {
+		cfg, isKept := s.migration.Consumer(c.ConsumerConfig)
+		if !isKept {
+			return false
+		}
+		*c.ConsumerConfig = *cfg
+	}
+	c.Name = c.Durable
+	// A subscription can start at a sequence that the stream has yet to reach.
+	c.Delivered.Stream, c.AckFloor.Stream = min(c.Delivered.Stream, s.state.LastSeq), min(c.AckFloor.Stream, s.state.LastSeq)
+	skipRemovedMessages(c.ConsumerState, max(s.state.FirstSeq, 1)-1)
+	return true
 }
 
 // skipRemovedMessages advances a consumer's state past lastRemoved, the sequence just before the stream's first
@@ -139,6 +167,13 @@ func checkConsumer(c server.SnapshotConsumerState) error {
 
 // messages yields each message with its headers and body. The data is valid until the next message.
 func (s *snapshotReader) messages() iter.Seq2[*archive.Header, []byte] {
+	if s.migration != nil {
+		return s.migration.Messages(s.storedMessages())
+	}
+	return s.storedMessages()
+}
+
+func (s *snapshotReader) storedMessages() iter.Seq2[*archive.Header, []byte] {
 	return func(yield func(*archive.Header, []byte) bool) {
 		minSequence := max(s.state.FirstSeq, 1)
 		for m := s.next(); m != nil && *m != (archive.Header{}); m = s.next() {

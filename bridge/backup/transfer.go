@@ -127,21 +127,26 @@ func (n *Node) writeSnapshot(ctx context.Context, cfg jetstream.StreamConfig, st
 	if err != nil {
 		return err
 	}
-	chunkSize := n.chunkSize()
-	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
-		for sent := 0; sent < len(p); sent += chunkSize {
-			if err := n.sendChunk(ctx, response.DeliverSubject, p[sent:min(sent+chunkSize, len(p))]); err != nil {
-				return sent, err
-			}
-		}
-		return len(p), nil
-	}), chunkSize)
+	w := n.newChunkWriter(func(chunk []byte) error { return n.sendChunk(ctx, response.DeliverSubject, chunk) })
 	if err = write(w); err == nil {
 		err = w.Flush()
 	}
 	// An empty chunk ends the transfer. It is also sent after an error, so that JetStream stops working on the stream.
 	endErr := n.sendChunk(n.streams.Lifetime(), response.DeliverSubject, nil)
 	return cmp.Or(err, endErr)
+}
+
+// newChunkWriter returns a writer that passes its data to send, in chunks that fit into a NATS message.
+func (n *Node) newChunkWriter(send func(chunk []byte) error) *bufio.Writer {
+	chunkSize := n.chunkSize()
+	return bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
+		for sent := 0; sent < len(p); sent += chunkSize {
+			if err := send(p[sent:min(sent+chunkSize, len(p))]); err != nil {
+				return sent, err
+			}
+		}
+		return len(p), nil
+	}), chunkSize)
 }
 
 func (n *Node) sendChunk(ctx context.Context, subject string, chunk []byte) error {

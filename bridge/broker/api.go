@@ -132,6 +132,26 @@ func (b *Broker) ListSubjects(ctx context.Context, stream, filter string) (*jets
 	return &page.StreamInfo, b.CallAPI(ctx, "STREAM.INFO."+stream, request, &page)
 }
 
+// AllSubjects returns the number of messages on each subject of a stream, however many subjects there are.
+func (b *Broker) AllSubjects(ctx context.Context, stream string) (map[string]uint64, error) {
+	if !b.IsShared() && b.hasVerifiedServer() { // The API would sort all subjects again for each page.
+		if store := findStreamStore(b.srv, stream); store != nil {
+			return store.SubjectsTotals(">"), nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*ListTimeout)
+	defer cancel()
+	s, err := b.JS.Stream(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	info, err := s.Info(ctx, jetstream.WithSubjectFilter(">"))
+	if err != nil {
+		return nil, err
+	}
+	return info.State.Subjects, nil
+}
+
 // GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the
 // body of a STREAM.MSG.GET request. If no message matches, the error matches jetstream.ErrMsgNotFound. A native
 // publisher can store malformed headers. Such a message is returned without any headers.

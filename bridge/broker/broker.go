@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
@@ -90,10 +91,12 @@ type Broker struct {
 	expiriesAtStart map[string]time.Time // see embeddedExpiries
 	storeDirLock    *dirLock
 	storeDir        string
-	disk            *diskMonitor         // nil unless messages are stored in files
-	isStoreInRAM    bool                 // the store directory is on a RAM file system such as tmpfs
-	syncer          *fsync.Syncer        // nil if natstomp does not sync the store itself
-	streamsToRepair map[string]time.Time // the result of nodestore.PrepareAfterCrash
+	dataFormat      atomic.Pointer[dataformat.State] // see DataFormat
+	hadStoredData   bool                             // see HadStoredData
+	disk            *diskMonitor                     // nil unless messages are stored in files
+	isStoreInRAM    bool                             // the store directory is on a RAM file system such as tmpfs
+	syncer          *fsync.Syncer                    // nil if natstomp does not sync the store itself
+	streamsToRepair map[string]time.Time             // the result of nodestore.PrepareAfterCrash
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks    // guarded by watermarksMu once Start has returned
 	recordedStreams []string              // guarded by watermarksMu; the names passed to RecordStream

@@ -22,6 +22,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/network"
@@ -51,7 +52,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	}
 	b.storeDir, opts.StoreDir, b.hasClientPort = dir, dir, hasClientPort
 	b.expiriesAtStart = embeddedExpiries(opts, o.Cluster)
-	if err := b.openStoreDir(); err != nil {
+	if err := b.openStoreDir(o.Cluster.Enabled()); err != nil {
 		return nil, err
 	}
 	if err := b.checkEncryptionKey(opts); err != nil {
@@ -94,9 +95,10 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	return opts, err
 }
 
-// openStoreDir creates and locks the store directory. It leaves a directory of another format untouched.
-func (b *Broker) openStoreDir() (err error) {
-	if err := CheckStoreFormat(b.storeDir); err != nil {
+// openStoreDir creates and locks the store directory. It leaves a directory that it cannot read untouched.
+func (b *Broker) openStoreDir(isCluster bool) error {
+	_, _, err := dataformat.ReadDirectory(b.storeDir) // Even the lock would be a change.
+	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(b.storeDir, 0o750); err != nil {
@@ -105,13 +107,21 @@ func (b *Broker) openStoreDir() (err error) {
 	if b.storeDirLock, err = lockDir(b.storeDir); err != nil {
 		return err
 	}
-	return saveStoreFormat(b.storeDir)
+	state, hasData, err := dataformat.ReadDirectory(b.storeDir)
+	if err != nil {
+		return err
+	}
+	b.hadStoredData = hasData
+	// A single node now writes files of the current format, such as the journal. Older versions must refuse them.
+	state.IsMigrating = state.IsMigrating || state.Format < dataformat.Current && !isCluster
+	return b.SetDataFormat(state)
 }
 
 // CopyStore copies the store directory dir to the empty directory target, for use by a single node. It fails if a node
 // is running in dir.
 func CopyStore(target, dir string) error {
-	if err := CheckStoreFormat(dir); err != nil {
+	state, _, err := dataformat.ReadDirectory(dir)
+	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
@@ -121,7 +131,7 @@ func CopyStore(target, dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(saveStoreFormat(target), nodestore.CopyForSingleNode(target, dir), lock.release())
+	return errors.Join(nodestore.CopyForSingleNode(target, dir), dataformat.SaveDirectory(target, state), lock.release())
 }
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {

@@ -81,6 +81,16 @@ func listFileStores(srv *server.Server) (stores []any) {
 	return stores
 }
 
+// findStreamStore returns the store of a stream, or nil if the server has no such stream.
+func findStreamStore(srv *server.Server, name string) (store server.StreamStore) {
+	visitStoreOwners(srv, func(owners reflect.Value, storeField string) {
+		if owner := owners.MapIndex(reflect.ValueOf(name)); storeField == "store" && owner.IsValid() {
+			store = *typedField[server.StreamStore](owner.Interface(), storeField)
+		}
+	})
+	return store
+}
+
 // fileStore points to the fields of a result of listFileStores.
 type fileStore struct {
 	mu       *sync.RWMutex // guards the other fields

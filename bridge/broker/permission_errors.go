@@ -110,6 +110,23 @@ func (c *Conn) SubscribeConfirmed(subject, queueGroup string, handler nats.MsgHa
 	return sub
 }
 
+// CheckMayPublish returns ErrDenied if an external NATS server denies a publish to subject. It finds out by publishing
+// an empty message there.
+func (c *Conn) CheckMayPublish(subject string) error {
+	if c.denials == nil {
+		return nil
+	}
+	sentAt, flushed := time.Now(), make(chan error, 1)
+	if err := c.Publish(subject, nil); err != nil {
+		return err
+	}
+	c.FlushAsync(func(err error) { flushed <- err })
+	if err := <-flushed; err != nil {
+		return err
+	}
+	return c.CheckDenied(true, subject, sentAt)
+}
+
 // CheckDenied returns ErrDenied if an external NATS server has denied an operation on subject at or after notBefore.
 // The operation is a publish if isPublish is true, and a subscription otherwise. Call CheckDenied after a flush has
 // shown that the server has processed the operation on this connection.

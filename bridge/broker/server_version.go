@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -52,7 +53,7 @@ func (b *Broker) configureSync(opts *server.Options) (useSyncer bool) {
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.SupportedOnThisOS:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
-	case b.Durability() != config.DurabilityMemory && fsync.RefusesSyncAttribute(filepath.Join(b.storeDir, storeFormatFile)):
+	case b.Durability() != config.DurabilityMemory && fsync.RefusesSyncAttribute(filepath.Join(b.storeDir, dataformat.FileName)):
 		b.log.Warn("cannot use chattr +S in the data directory; syncing every write separately, which is slower", "path", b.storeDir)
 		opts.SyncAlways, opts.SyncInterval = true, time.Second
 	default:

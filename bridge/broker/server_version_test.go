@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
@@ -135,8 +136,8 @@ func TestServerSyncsItselfWithoutSyncAttribute(t *testing.T) {
 	if isStoreInRAM, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); isStoreInRAM || !hasRAMDir {
 		t.Skip("needs one temporary directory in memory and one on disk")
 	}
-	link := filepath.Join(cfg.Embedded.StoreDir, storeFormatFile)
-	if err := errors.Join(saveStoreFormat(ramDir), os.Symlink(filepath.Join(ramDir, storeFormatFile), link)); err != nil {
+	link := filepath.Join(cfg.Embedded.StoreDir, dataformat.FileName)
+	if err := errors.Join(dataformat.SaveDirectory(ramDir, dataformat.State{Format: dataformat.Current}), os.Symlink(filepath.Join(ramDir, dataformat.FileName), link)); err != nil {
 		t.Fatal(err)
 	}
 	var log bytes.Buffer

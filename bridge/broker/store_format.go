@@ -3,50 +3,46 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 
-	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/bridge/dataformat"
 )
 
-const (
-	// storeFormat changes when an older natstomp would misread the store directory. storeFormatFile holds the number.
-	storeFormat     = 2
-	storeFormatFile = "natstomp-format"
-)
+// ErrMigrationPending means that a destination, or any stored data, cannot be used until the data has been migrated.
+var ErrMigrationPending = errors.New("the stored data has yet to be migrated to the current format")
 
-// CheckStoreFormat returns an error if the store directory dir holds data that this version cannot read. It writes
-// nothing. A directory that is missing or has no data is accepted.
-func CheckStoreFormat(dir string) error {
-	text, err := os.ReadFile(filepath.Join(dir, storeFormatFile))
-	format, parseErr := strconv.Atoi(strings.TrimSpace(string(text)))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		if data, _ := fs.Glob(os.DirFS(dir), "jetstream/*/*"); len(data) > 0 { // The pattern is valid.
-			return fmt.Errorf("the data directory %s has data but no file %s, so it is incomplete or was not written by "+
-				"a release of natstomp; use an empty directory", dir, storeFormatFile)
-		}
-	case err != nil:
-		return fmt.Errorf("nats.embedded.store_dir: %w", err)
-	case parseErr != nil:
-		return fmt.Errorf("the file %s in the data directory %s is damaged; it must hold the number of the data's format, "+
-			"which is %d if this version of natstomp wrote the data", storeFormatFile, dir, storeFormat)
-	case format != storeFormat:
-		return fmt.Errorf("the data directory %s has format %d, but this version of natstomp reads format %d; "+
-			"use the version that wrote the data", dir, format, storeFormat)
+// DataFormat returns the state of the stored data. At first it is that of the store directory, or the current format
+// with external NATS.
+func (b *Broker) DataFormat() dataformat.State {
+	if state := b.dataFormat.Load(); state != nil {
+		return *state
 	}
+	return dataformat.State{Format: dataformat.Current}
+}
+
+// HadStoredData reports whether there was data in the store directory at the start. If not, the directory of a cluster
+// node says nothing about the format of the cluster's data.
+func (b *Broker) HadStoredData() bool { return b.hadStoredData }
+
+// SetDataFormat changes the result of DataFormat. It saves a known format in the store directory, if there is one.
+func (b *Broker) SetDataFormat(state dataformat.State) error {
+	if !b.IsExternal() && state.Format != dataformat.Unknown {
+		if err := dataformat.SaveDirectory(b.storeDir, state); err != nil {
+			return err
+		}
+	}
+	b.dataFormat.Store(&state)
 	return nil
 }
 
-// saveStoreFormat writes the format number to a directory that has none. Call it before writing any data, so that a
-// power cut cannot leave data without a number.
-func saveStoreFormat(dir string) error {
-	path := filepath.Join(dir, storeFormatFile)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
+// CheckDataFormat returns an error if this node must not use a channel or subject yet, because the stored data has an
+// older format. With an empty name, it reports whether the node may change any stream. It is fast enough to be called
+// for every message.
+func (b *Broker) CheckDataFormat(name string) error {
+	switch state := b.DataFormat(); {
+	case !state.Blocks(name):
+		return nil
+	case state.Format == dataformat.Unknown:
+		return fmt.Errorf("%w: the format of the stored data is not known yet", ErrNotReady)
 	}
-	return fsync.WriteFile(path, fmt.Appendln(nil, storeFormat))
+	return ErrMigrationPending
 }

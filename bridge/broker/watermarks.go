@@ -57,6 +57,24 @@ func (b *Broker) DeleteWatermark(stream string) error {
 	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: maxDeliveredSeqs})
 }
 
+// RenameStream moves what the Broker knows about a stream of a single node to the stream's new name. It also changes
+// the result of LoadWatermarks, so call it before that is used.
+func (b *Broker) RenameStream(oldName, newName string) error {
+	if gaps, ok := b.StoreGaps[oldName]; ok {
+		b.StoreGaps[newName] = gaps
+	}
+	b.watermarksMu.Lock()
+	defer b.watermarksMu.Unlock()
+	maxDeliveredSeqs := b.watermarks.MaxDeliveredSeqByStream
+	maxDeliveredSeq, ok := maxDeliveredSeqs[oldName]
+	if !ok || oldName == newName || b.IsShared() {
+		return nil
+	}
+	delete(maxDeliveredSeqs, oldName)
+	maxDeliveredSeqs[newName] = maxDeliveredSeq
+	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: maxDeliveredSeqs})
+}
+
 // RecordStream adds a stream to the file of highest delivered sequences, now and when the Broker stops. The next start
 // then notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
 // embedded server of a single node stores new streams in files.

@@ -17,6 +17,9 @@ type StreamChange func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfi
 // configuration, so UpdateStream reads and writes it under a lock. Concurrent calls on any nodes therefore cannot undo
 // each other's changes. It does not retry. An unchanged configuration is written only if HasFailedUpdate is true.
 func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamChange) (*jetstream.StreamInfo, error) {
+	if err := l.broker.CheckDataFormat(""); err != nil {
+		return nil, err
+	}
 	unlock, err := l.lock(ctx, "stream."+name)
 	if err != nil {
 		return nil, err

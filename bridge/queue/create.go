@@ -32,6 +32,9 @@ func isConsumerStoreError(err error) bool {
 // or a native client is used even if its settings differ. If the queue is being deleted, createQueue waits for the
 // deletion and recreates the queue.
 func (m *Manager) createQueue(ctx context.Context, q *queue) error {
+	if err := m.cfg.Broker.CheckDataFormat(q.channel); err != nil {
+		return err
+	}
 	storeRetryCount := 0
 	for {
 		info, err := m.createStream(ctx, q)

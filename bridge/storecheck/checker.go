@@ -1,6 +1,7 @@
 package storecheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -76,7 +77,8 @@ func (c *Checker) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	list, err := c.listStreams(ctx)
-	if err != nil {
+	// A stream that is being migrated would look lost.
+	if err = cmp.Or(err, c.cfg.Broker.CheckDataFormat("")); err != nil {
 		return err
 	}
 	c.reportOffline(list.Offline)

@@ -236,6 +236,7 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 		rig.QueueStream("orders"): "has 1 of 3 replicas, and adding replicas failed",
 		"STORE":                   "has 1 of 3 replicas, and adding replicas failed",
 		"SESSIONS":                "has 1 of 3 replicas, and adding replicas failed",
+		"natstomp_format":         "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_health":         "has 1 of 3 replicas, and adding replicas failed",
 		"BOUND":                   "nats stream edit BOUND --replicas 3",
 	})

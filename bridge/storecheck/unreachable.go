@@ -74,10 +74,11 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 }
 
 // newUnreachableTest returns a predicate for the subjects in a stream with the given role. The predicate is true if
-// clients cannot read the messages on a subject. natstomp's internal subjects do not count as unreachable.
+// clients cannot read the messages on a subject. natstomp's internal subjects do not count as unreachable, and neither
+// do those that a migration is going to change.
 func (c *Checker) newUnreachableTest(role bridge.StreamRole) func(subject string) bool {
 	return func(subject string) bool {
-		if router.Covers(stream.InternalSubjects, subject) {
+		if router.Covers(stream.InternalSubjects, subject) || c.cfg.Broker.CheckDataFormat(subject) != nil {
 			return false
 		}
 		channel, hasPrefix := c.cfg.Router.Channel(role.Pattern, subject)

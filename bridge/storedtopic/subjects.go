@@ -23,6 +23,10 @@ import (
 func (m *Manager) ApplyConfiguredTopics(ctx context.Context, removeUnused bool) error {
 	var storableSubjects []string
 	for _, subject := range m.cfg.Topics {
+		if m.cfg.Broker.CheckDataFormat(subject) != nil {
+			removeUnused = false // Nodes of an older version store this topic on another subject.
+			continue
+		}
 		otherStream, _, err := m.findOverlappingStream(ctx, subject, topicsStreamName)
 		if err != nil {
 			return err

@@ -82,8 +82,10 @@ func (t *trimmer) run(hasStream func() bool) {
 	var lastErrorLogAt time.Time
 	streams, interval := t.cfg.Streams, t.cfg.CheckInterval
 	for streams.Sleep(interval); streams.Lifetime().Err() == nil; streams.Sleep(interval) {
-		// Until the broker is ready, the server may be too old for a safe purge.
-		if interval = t.cfg.CheckInterval; !hasStream() || t.cfg.Broker.CheckReady() != nil {
+		// Until the broker is ready, the server may be too old for a safe purge. During a migration, the stream may
+		// lack its consumers.
+		interval = t.cfg.CheckInterval
+		if !hasStream() || t.cfg.Broker.CheckReady() != nil || t.cfg.Broker.CheckDataFormat("") != nil {
 			continue
 		}
 		switch duration, err := t.runRound(); {

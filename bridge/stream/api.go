@@ -177,6 +177,9 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 // configuration, CreateIfMissing calls onConflict, which can update the stream or return an error. If onConflict is
 // nil, the existing stream is used unchanged.
 func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfig, onConflict func(context.Context, jetstream.StreamConfig) error) error {
+	if err := st.client.cfg.Broker.CheckDataFormat(""); err != nil {
+		return err
+	}
 	info, err := st.RefreshInfo(ctx)
 	if info == nil && err == nil {
 		if _, err = st.client.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {

@@ -77,6 +77,9 @@ func (l *Log) isRecoveryCaughtUpSince(startTime time.Time) bool {
 func (l *Log) recoverOrphanRecords(ctx context.Context, kind scanKind) error {
 	l.recoveryMu.Lock()
 	defer l.recoveryMu.Unlock()
+	if err := l.cfg.Broker.CheckDataFormat(""); err != nil {
+		return err // A stream that is being rewritten would look deleted.
+	}
 	scan, err := l.newRecoveryScan(ctx)
 	if err != nil {
 		return err
@@ -106,6 +109,12 @@ func (l *Log) recoverOrphanRecords(ctx context.Context, kind scanKind) error {
 		cancel()
 	}
 	return nil
+}
+
+// AwaitRecovery waits until a running scan for unfinished redo records has ended.
+func (l *Log) AwaitRecovery() {
+	l.recoveryMu.Lock()
+	defer l.recoveryMu.Unlock()
 }
 
 // recoverRecord loads and applies one orphan record, or deletes it if it is in the finished list.

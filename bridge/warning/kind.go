@@ -51,6 +51,8 @@ const (
 	// ExpiringCertificate means that a certificate in use expires soon or has expired. The key is the setting that
 	// names the certificate.
 	ExpiringCertificate Kind = "expiring_certificate"
+	// PendingMigration means that the stored data on shared NATS has an older format, or that its format is ambiguous.
+	PendingMigration Kind = "pending_migration"
 	// NoQuorum means that the embedded cluster has too few nodes or no leader.
 	NoQuorum Kind = "no_quorum"
 	// MissingNode means that a node of the embedded cluster is down, has not joined or was not replaced. The key is the
@@ -72,7 +74,7 @@ var kinds = []Kind{
 	SettingsRejected, FailedListener, UnusableCertificate, ExpiringCertificate,
 	OverlappingStream, BrokenBinding,
 	WaitingTransaction,
-	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
+	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile, PendingMigration,
 	DurableStoreFull, SubscriptionBehind, StrandedSubscription, QueuesNearlyFull, MemoryExhausted,
 	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
@@ -94,7 +94,7 @@ func runServe(p cli.Process, source *settings.Source) (err error) {
 	}
 	if nats := config.Config.NATS; !nats.External() {
 		// The server checks this too, but only after serve has written the admin token to the directory.
-		if err := broker.CheckStoreFormat(nats.Embedded.StoreDir); err != nil {
+		if _, _, err := dataformat.ReadDirectory(nats.Embedded.StoreDir); err != nil {
 			return err
 		}
 	}

@@ -94,6 +94,9 @@ func TestOfflineStream(t *testing.T) {
 		queueByServer[streamLeader(t, js, natsServers, rig.QueueStream(queue))] = queue
 	}
 	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *testserver.NATS) bool { return n != connectedServer })]
+	if s := streamLeader(t, js, natsServers, "natstomp_format"); s != connectedServer { // A new node reads this stream first.
+		serverToKill = s
+	}
 	onlineQueue, offlineQueue := queueByServer[connectedServer], queueByServer[serverToKill]
 	serverToKill.Kill()
 

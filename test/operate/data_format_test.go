@@ -17,6 +17,8 @@ func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
 		"echo 1x >": "is damaged",
 		": >":       "is damaged",
 		"rm":        "has data but no file natstomp-format",
+
+		"rm data/natstomp-[ms]*": "has JetStream data that natstomp did not write",
 	} {
 		dir := t.TempDir()
 		cfg := rig.Config(filepath.Join(dir, "data"))
@@ -35,7 +37,7 @@ func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
 		}
 		// With this admin address, serve generates a token, which belongs in the data directory.
 		const serve = "natstomp serve --allow-insecure --nats-embedded-store-dir data --listeners-admin-address 192.0.2.1:0"
-		for _, command := range []string{serve, "natstomp backup backup.zip --data-dir data"} {
+		for _, command := range []string{serve, "natstomp backup backup.zip --data-dir data", "natstomp check-config --nats-embedded-store-dir data"} {
 			if out, err := runInShell(t, dir, command); err == nil || !strings.Contains(out, want) {
 				t.Errorf("%s: got %v, %s; want %q", command, err, out, want)
 			}

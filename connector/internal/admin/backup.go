@@ -70,7 +70,12 @@ func handleRestore(s Server) http.Handler {
 			writeError(w, r, &StatusError{http.StatusBadRequest, "replace must be true or false"})
 			return
 		}
-		summary, err := s.Restore(r.Context(), backupReader{r.Body, http.NewResponseController(w)}, replace == "true")
+		dataFormat, isValid := map[string]int{"": 0, "1": 1, "2": 2}[r.URL.Query().Get("data_format")]
+		if !isValid {
+			writeError(w, r, &StatusError{http.StatusBadRequest, "data_format must be 1 or 2"})
+			return
+		}
+		summary, err := s.Restore(r.Context(), backupReader{r.Body, http.NewResponseController(w)}, replace == "true", dataFormat)
 		if err != nil {
 			writeError(w, r, err)
 			return

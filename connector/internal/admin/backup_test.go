@@ -15,7 +15,7 @@ import (
 
 func (populatedServer) Backup(context.Context, io.Writer) error { return nil }
 
-func (populatedServer) Restore(context.Context, io.Reader, bool) (adminapi.BackupSummary, error) {
+func (populatedServer) Restore(context.Context, io.Reader, bool, int) (adminapi.BackupSummary, error) {
 	return newPopulated[adminapi.BackupSummary](), nil
 }
 

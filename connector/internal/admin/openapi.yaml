@@ -566,7 +566,9 @@ paths:
   /api/v1/restore:
     post:
       summary: Restore a backup. All nodes disconnect their clients and refuse new ones meanwhile. The status is 400 for a damaged file, and 409 if messages would be overwritten.
-      parameters: [{name: replace, in: query, description: Delete the messages and durable subscriptions that the backup overwrites, schema: {type: boolean, default: false}}]
+      parameters:
+        - {name: replace, in: query, description: Delete the messages and durable subscriptions that the backup overwrites, schema: {type: boolean, default: false}}
+        - {name: data_format, in: query, description: The format of the data in an old backup. Give it only if the restore asks for it., schema: {type: integer, enum: [1, 2]}}
       requestBody: {required: true, content: {application/zip: {}}}
       responses:
         "200":

@@ -108,7 +108,8 @@ type Server interface {
 	// Backup writes a backup of the stored messages to w.
 	Backup(ctx context.Context, w io.Writer) error
 	// Restore restores the backup that it reads from r. It overwrites existing messages only if replace is true.
-	Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error)
+	// dataFormat is the format of a backup that does not state it, or 0.
+	Restore(ctx context.Context, r io.Reader, replace bool, dataFormat int) (adminapi.BackupSummary, error)
 
 	// Policy returns the state of the authorization policy.
 	Policy() adminapi.PolicyStatus

@@ -29,6 +29,13 @@ func (b natsBackend) Ready() error { return b.broker.CheckReady() }
 
 func (b natsBackend) Durability() string { return b.broker.Durability() }
 
+func (b natsBackend) CheckDataFormat(route *router.Route) error {
+	if route.Pattern.IsPrivate() {
+		return nil
+	}
+	return b.broker.CheckDataFormat(route.Channel)
+}
+
 func (b natsBackend) WaitForStoredTopics() error { return b.StoredTopics.WaitForIndex() }
 
 func (b natsBackend) SendQueue(s bridge.Send, done func(error)) {

@@ -269,6 +269,10 @@ var clientErrorsByCause = []struct {
 	{exchange.ErrNoMatchingBinding, &Error{Text: "no destination is bound to the routing key"}},
 	{broker.ErrNoMajority, &Error{Text: "this node cannot reach a majority of the cluster, try another node", reason: "nats_unavailable"}},
 	{broker.ErrNotReady, errNATSUnavailable},
+	{broker.ErrMigrationPending, &Error{
+		Text:   "the destination is not available on this node until all nodes have been upgraded and the stored data is migrated, try again later",
+		reason: errNATSUnavailable.reason,
+	}},
 	{backup.ErrRestoring, &Error{Text: "a backup is being restored, try again later", reason: errNATSUnavailable.reason}},
 }
 

@@ -28,13 +28,13 @@ func (o *Operator) Backup(ctx context.Context, w io.Writer) error {
 }
 
 // Restore implements admin.Server.
-func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error) {
+func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool, dataFormat int) (adminapi.BackupSummary, error) {
 	if !o.cfg.Node.IsStarted() {
 		return adminapi.BackupSummary{}, ErrNotStarted
 	}
 	audit := o.cfg.Env.Logs.Audit.With("by", admin.CallerName(ctx))
 	audit.Info("restore.started", "replace", replace)
-	summary, err := o.cfg.Node.Backups().Restore(ctx, r, replace)
+	summary, err := o.cfg.Node.Backups().Restore(ctx, r, backup.RestoreOptions{Replace: replace, DataFormat: dataFormat})
 	if err != nil {
 		audit.Warn("restore.failed", "err", err)
 		return adminapi.BackupSummary{}, withBackupStatus(err)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -209,6 +210,7 @@ If FILE is "-", the backup is read from standard input.`,
 		Args:    exactlyOneArg("file", "example: natstomp restore natstomp-backup.zip"),
 	}
 	replace := c.Flags().Bool("replace", false, "delete the messages and durable subscriptions that the backup overwrites")
+	dataFormat := c.Flags().String("data-format", "", "the `number` of the data's format, if the restore of an old backup asks for it")
 	return withClient(c, p, func(api *Client, args []string) error {
 		input := api.Stdin
 		if args[0] != "-" {
@@ -220,6 +222,9 @@ If FILE is "-", the backup is read from standard input.`,
 			input = file
 		}
 		path := fmt.Sprintf("/api/v1/restore?replace=%t", *replace)
+		if *dataFormat != "" {
+			path += "&data_format=" + url.QueryEscape(*dataFormat)
+		}
 		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", input)
 		if err != nil {
 			return err

@@ -111,3 +111,39 @@ func TestCheckConfigHasNoEffects(t *testing.T) {
 		t.Errorf("got the files %v, %v", files, err)
 	}
 }
+
+func TestCheckConfigDescribesNextStart(t *testing.T) {
+	const cluster = "--cluster-listen 127.0.0.1:1 --cluster-routes 127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
+	for _, tt := range []struct {
+		file, content, flags string
+		wantCode             int
+		want                 string
+	}{
+		{"natstomp-format", "2\n", "", exitOK, "has the current format, 2. The next start opens it."},
+		{"natstomp-format", "1\n", "", exitOK, "has format 1. The next start migrates it to format 2"},
+		{"natstomp-format", "1 to 2\n", "", exitOK, "continues its migration to format 2"},
+		{"natstomp-format", "1\n", cluster, exitOK, "Once all nodes are upgraded, they migrate it to format 2"},
+		{"natstomp.lock", "", "", exitOK, "has format 0. The next start migrates it to format 2"},
+		{"natstomp.lock", "", cluster, exitOK, "refuses clients until all nodes are upgraded"},
+		{"natstomp-format", "3\n", "", 1, "has format 3, but this version of natstomp reads format 2"},
+		{"notes", "", "", 1, "has JetStream data that natstomp did not write"},
+	} {
+		dir := t.TempDir()
+		if err := os.MkdirAll(filepath.Join(dir, "jetstream", "$G", "streams"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		rig.ReplaceFile(t, filepath.Join(dir, tt.file), tt.content)
+		args := append(strings.Fields(tt.flags), "check-config", "--nats-embedded-store-dir", dir)
+		c := startCommand(strings.NewReader(""), nil, args...)
+		code := c.wait(t)
+		if output := c.stdout.String() + c.stderr.String(); code != tt.wantCode || !strings.Contains(output, tt.want) {
+			t.Errorf("%+v: got code %d and %q", tt, code, output)
+		}
+		if entries, err := os.ReadDir(dir); len(entries) != 2 {
+			t.Errorf("%+v: the directory has changed to %v, %v", tt, entries, err)
+		}
+	}
+	if out := runAndCheck(t, exitOK, "", "check-config", "--nats-embedded-store-dir", t.TempDir()); !strings.Contains(out, "begins with an empty store") {
+		t.Errorf("got %q for an empty directory", out)
+	}
+}

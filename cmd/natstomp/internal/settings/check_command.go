@@ -3,9 +3,11 @@ package settings
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -20,9 +22,10 @@ func NewCheckConfigCommand(p cli.Process, checkStart func(connector.Config) erro
 		Long: `Validate the configuration without starting the broker. The command reads the
 same file, environment variables and flags as "natstomp serve", and reports all
 invalid settings at once. It also checks the files that the settings name. The
-exit code is 1 if the configuration is invalid.
+exit code is 1 if the configuration is invalid or the data cannot be read.
 
-The command does not open the data directory, listen on a port or connect to
+It reads the format of the data directory, and says what the next start will do
+with the data. It changes no file, listens on no port and does not connect to
 NATS, so you can run it while the broker is running.`,
 		Example: "  natstomp check-config\n  natstomp check-config natstomp.yaml\n  natstomp check-config --limits-body 1MiB",
 		Args:    cli.MaxArgs(1),
@@ -43,12 +46,45 @@ NATS, so you can run it while the broker is running.`,
 		if err != nil {
 			return err
 		}
+		nextStart, err := describeNextStart(&loadedConfig.Config)
+		if err != nil {
+			return err
+		}
 		if n := auth.CountRabbitMQHashes(loadedConfig.Config.Auth.UsersFile); n > 0 {
 			_, _ = fmt.Fprintf(p.Stderr, "warning: auth.users_file has hashes from RabbitMQ (%d), which are quick to crack "+
 				"if the file leaks; set new passwords with natstomp user add --replace\n", n)
 		}
-		_, err = fmt.Fprintf(p.Stdout, "The configuration is valid (%s).\n", loadedConfig.DescribeFile())
+		_, err = fmt.Fprintf(p.Stdout, "The configuration is valid (%s).\n%s\n", loadedConfig.DescribeFile(), nextStart)
 		return err
 	}
 	return c
+}
+
+// describeNextStart says what the next start will do with the stored data. It returns an error if that start would
+// refuse the data.
+func describeNextStart(cfg *connector.Config) (string, error) {
+	if cfg.NATS.External() {
+		return "The data is on external NATS. The next start checks its format, and migrates older data once all nodes are upgraded.", nil
+	}
+	dir := cfg.NATS.Embedded.StoreDir
+	state, hasData, err := dataformat.ReadDirectory(dir)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Sprintf("This user cannot read the data directory %s, so its format was not checked.", dir), nil
+	case err != nil:
+		return "", err
+	case !hasData:
+		return fmt.Sprintf("The data directory %s has no data. The next start begins with an empty store.", dir), nil
+	case state.Format == dataformat.Current:
+		return fmt.Sprintf("The data directory %s has the current format, %d. The next start opens it.", dir, state.Format), nil
+	}
+	action := "The next start migrates it to format %d, which older versions cannot read. Make a backup first."
+	if state.IsMigrating {
+		action = "The next start continues its migration to format %d."
+	} else if cfg.Cluster.Enabled() && state.Blocks("") {
+		action = "The node refuses clients until all nodes are upgraded, and they then migrate it to format %d. Make a backup first."
+	} else if cfg.Cluster.Enabled() {
+		action = "The next start opens it. Once all nodes are upgraded, they migrate it to format %d. Make a backup first."
+	}
+	return fmt.Sprintf("The data directory %s has format %d. "+action, dir, state.Format, dataformat.Current), nil
 }

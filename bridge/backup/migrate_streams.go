@@ -229,12 +229,7 @@ func (n *Node) MigrateDirectory(ctx context.Context) error {
 		return nil
 	}
 	r := rewriter{Node: n, checkExclusive: ctx.Err}
-	err := r.migrateStreams(ctx, state.Format)
-	// After a crash, the server may still be removing the files of a stream that has to be deleted again.
-	for attempt := 1; err != nil && attempt < maxAttempts && sleep(ctx, retryDelay) == nil; attempt++ {
-		err = r.migrateStreams(ctx, state.Format)
-	}
-	if err != nil {
+	if err := r.migrateStreams(ctx, state.Format); err != nil {
 		return fmt.Errorf("migrating the data directory from format %d to %d: %w; no message is lost, and the next start continues",
 			state.Format, dataformat.Current, err)
 	}

@@ -102,6 +102,10 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 		if !s.isStarted {
 			return nil
 		}
+		// The next stream of this name can inherit the messages; see TestRecreatedStreamInheritsMessages.
+		_ = r.streams.Retry(func(ctx context.Context) error { // The deletion reports what is wrong.
+			return r.cfg.Broker.CallAPI(ctx, "STREAM.PURGE."+s.config.Name, map[string]any{}, &broker.APIResponse{})
+		})
 		return r.deleteStream(s.config.Name)
 	})
 	if undoErr != nil {

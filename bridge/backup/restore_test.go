@@ -3,11 +3,14 @@ package backup_test
 import (
 	"errors"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
@@ -198,6 +201,43 @@ func TestRestoreOverwritesOnlyWithReplace(t *testing.T) {
 	c.Subscribe("s", "/queue/other")
 	c.ExpectMessage("kept")
 	n.expectNoWarnings()
+}
+
+// keepDeletedFiles makes it look as if NATS were still removing the files of an earlier stream of a queue; see
+// TestRecreatedStreamInheritsMessages in test/natsserver.
+func keepDeletedFiles(t *testing.T, storeDir, queue string) {
+	must(t, os.MkdirAll(filepath.Join(storeDir, "jetstream", "$G", "streams", "."+rig.QueueStream(queue), "msgs"), 0o700))
+}
+
+func TestDeletedMessagesStayDeleted(t *testing.T) {
+	t.Parallel()
+	t.Run("queue", bubble.Wrap(func(t *testing.T) {
+		dir := natstest.StoreDir(t)
+		n := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
+		n.send("/queue/orders", "backed up")
+		file := n.backup()
+		n.send("/queue/orders", "replaced")
+		keepDeletedFiles(t, dir, "orders")
+		n.expectResponse("restore?replace=true", file, http.StatusOK, "")
+		n.expectOnly(n.consume("/", "/queue/orders"), "backed up")
+	}))
+	t.Run("failed restore", bubble.Wrap(func(t *testing.T) {
+		opts := &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}
+		url := natstest.Start(t, opts).ClientURL()
+		source := startNode(t, withAllDestinations)
+		source.send("/queue/orders", "1")
+		source.subscribeDurably("/topic/news/eu")
+		target := startNode(t, withAllDestinations, func(c *connector.Config) {
+			c.NATS.URL = url
+			c.Destinations.DurableTopics = []string{"/topic/news/>"}
+		})
+		_, err := target.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"news.*"}})
+		must(t, err)
+		poll.Until(t, target.Ready)
+		keepDeletedFiles(t, opts.StoreDir, "orders")
+		target.expectResponse("restore", source.backup(), http.StatusServiceUnavailable, "restoring the topics with durable subscriptions")
+		target.expectOnly(target.consume("/", "/queue/orders"))
+	}))
 }
 
 // TestFailedRestoreCanBeRepeated makes the last stream of a restore fail, after the queues have been restored.

@@ -59,7 +59,7 @@ func TestRecreatedStreamInheritsMessages(t *testing.T) {
 	check(t, os.MkdirAll(n.streamFile("../.S/msgs"), 0o700))
 	check(t, n.js.DeleteStream(t.Context(), "S"))
 	s := n.createStream(jetstream.StreamConfig{Name: "S"})
-	expectDefect(t, s.CachedInfo().State.Msgs > 0, notFixed, "backup.Node.MigrateDirectory needs only one attempt")
+	expectDefect(t, s.CachedInfo().State.Msgs > 0, notFixed, "nodestore.FinishDeletion, and the purge after a failed restore, can be removed")
 }
 
 // TestKeyChangeHidesUnusedStream creates an encrypted stream, and restarts the server with a new key and prev_key.

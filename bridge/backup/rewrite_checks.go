@@ -51,9 +51,12 @@ func (r rewriter) checkHasRoom(ctx context.Context, streams []dataformat.Stream)
 	}
 	count := min(len(streams), maxBatchStreams)
 	room := max(largest, min(total, 2*maxBatchBytes+maxBatchStreams*copyOverheadBytes))
-	// A server of a NATS cluster must have room for the largest copy, so the first one gets all the room.
-	for i, size := 0, room; i < count && err == nil; i, size = i+1, 1 {
-		_, err = r.createCopy(size)
+	size := room // One server of a NATS cluster must hold the largest copy, so the first one gets all the room.
+	for range count {
+		if _, err = r.createCopy(size); err != nil {
+			break
+		}
+		size = 1
 	}
 	if err != nil {
 		err = fmt.Errorf("the migration needs room for %d more streams and %d MiB in JetStream; raise the limits of the server or account: %w",

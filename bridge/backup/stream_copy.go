@@ -139,7 +139,8 @@ func (r rewriter) writeMigrated(ctx context.Context, w io.Writer, old *jetstream
 			}
 			state.Msgs++
 			state.Bytes += uint64(storedSize(header))
-			if out.write(header, data); out.err != nil {
+			out.write(header, data)
+			if out.err != nil {
 				return out.err
 			}
 		}

@@ -60,6 +60,9 @@ func (b *Broker) DeleteWatermark(stream string) error {
 // RenameStream moves what the Broker knows about a stream of a single node to the stream's new name. It also changes
 // the result of LoadWatermarks, so call it before that is used.
 func (b *Broker) RenameStream(oldName, newName string) error {
+	if oldName == newName || b.IsShared() {
+		return nil
+	}
 	if gaps, ok := b.StoreGaps[oldName]; ok {
 		b.StoreGaps[newName] = gaps
 	}
@@ -67,7 +70,7 @@ func (b *Broker) RenameStream(oldName, newName string) error {
 	defer b.watermarksMu.Unlock()
 	maxDeliveredSeqs := b.watermarks.MaxDeliveredSeqByStream
 	maxDeliveredSeq, ok := maxDeliveredSeqs[oldName]
-	if !ok || oldName == newName || b.IsShared() {
+	if !ok {
 		return nil
 	}
 	delete(maxDeliveredSeqs, oldName)

@@ -89,7 +89,8 @@ func (sm *StreamMigration) convertMessages(messages iter.Seq2[*archive.Header, [
 				record = append(record, chunk{*m, bytes.Clone(data)})
 				continue
 			}
-			if m.Name = sm.subject(m.Name); !yield(m, data) {
+			m.Name = sm.subject(m.Name)
+			if !yield(m, data) {
 				return
 			}
 		}

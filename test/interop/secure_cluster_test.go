@@ -96,7 +96,7 @@ func checkClientVerifiesNode(r *tutorialRunner) {
 	} {
 		changed := strings.Replace(string(source), change[0], change[1], 1)
 		client := r.start("", r.dir, "python3", "-c", changed, "worker")
-		waitForPattern(r.t, client, `(?m)^(cannot connect|connected) to.*\n`)
+		waitForPattern(r.t, client, `(?m)^(cannot connect|connected) to`)
 		if output := client.output.String(); !regexp.MustCompile(`cannot connect to \S+11\n`).MatchString(output) {
 			r.t.Fatalf("with %s, the client printed:\n%s", change[1], output)
 		}

@@ -118,12 +118,18 @@ func (term *terminal) waitForFirstOutput(t *testing.T) {
 }
 
 // waitForOutput reports whether the normalized output matches pattern before the command exits or the timeout expires.
+// It ignores a line that the command is still writing.
 func (term *terminal) waitForOutput(timeout time.Duration, pattern *regexp.Regexp) bool {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 	for deadline := time.Now().Add(timeout); ; <-ticker.C {
-		isLastAttempt := term.hasExited() || time.Now().After(deadline)
-		if matches := pattern.MatchString(normalizeOutput(term.output.String())); matches || isLastAttempt {
+		hasExited := term.hasExited()
+		isLastAttempt := hasExited || time.Now().After(deadline)
+		output := term.output.String()
+		if !hasExited {
+			output = output[:strings.LastIndexByte(output, '\n')+1]
+		}
+		if matches := pattern.MatchString(normalizeOutput(output)); matches || isLastAttempt {
 			return matches
 		}
 	}
@@ -200,5 +206,24 @@ func TestTutorialOutputPattern(t *testing.T) {
 		if got := outputPattern(test.shown).MatchString(normalizeOutput(test.output)); got != test.wantMatch {
 			t.Errorf("the page shows %q and the output is %q: match = %v", test.shown, test.output, got)
 		}
+	}
+}
+
+// TestTerminalWaitsForWholeLines checks that half a line never matches. Python writes each argument of print by itself.
+func TestTerminalWaitsForWholeLines(t *testing.T) {
+	t.Parallel()
+	term := startTerminal(t, t.TempDir(), nil, []string{"bash", "-c", `printf 'a\nb'; read -r; printf ' c\nd'`})
+	poll.Until(t, func() error {
+		if output := term.output.String(); output != "a\nb" {
+			return fmt.Errorf("the output is %q", output)
+		}
+		return nil
+	})
+	if !term.waitForOutput(0, regexp.MustCompile(`\Aa\n\z`)) {
+		t.Error("the unfinished line of a running command counts as output")
+	}
+	term.typeLine(t, "")
+	if !term.waitForOutput(poll.Timeout, regexp.MustCompile(`\Aa\nb c\nd\n\z`)) {
+		t.Errorf("the last line of an exited command does not count as output: %q", &term.output)
 	}
 }

@@ -24,7 +24,7 @@ type Backend interface {
 	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
 	// CheckDataFormat returns an error if route cannot be used until the stored data has been migrated.
-	CheckDataFormat(route *router.Route) error
+	CheckDataFormat(route router.Route) error
 	// ResolveQueue returns a session queue's route if route names a session queue. Otherwise it returns route
 	// unchanged.
 	ResolveQueue(route router.Route) router.Route

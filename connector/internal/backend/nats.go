@@ -29,7 +29,7 @@ func (b natsBackend) Ready() error { return b.broker.CheckReady() }
 
 func (b natsBackend) Durability() string { return b.broker.Durability() }
 
-func (b natsBackend) CheckDataFormat(route *router.Route) error {
+func (b natsBackend) CheckDataFormat(route router.Route) error {
 	if route.Pattern.IsPrivate() {
 		return nil
 	}

@@ -269,7 +269,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 // prepareHeaders determines whether route is a session queue, checks the headers of a SEND for its kind of destination,
 // and rewrites the reply-to header. It runs once for each target of a SEND.
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
-	if err := c.env.Backend.CheckDataFormat(route); err != nil {
+	if err := c.env.Backend.CheckDataFormat(*route); err != nil {
 		return err
 	}
 	if route.Pattern == router.Queues {
@@ -293,7 +293,7 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 	route, err := c.parser().Parse(destination, use, c.identity.userName)
 	if err == nil && use == router.Subscribe {
 		route = c.env.Backend.ResolveQueue(route) // For a SEND, prepareHeaders does this, because the route may be cached.
-		err = c.env.Backend.CheckDataFormat(&route)
+		err = c.env.Backend.CheckDataFormat(route)
 	}
 	return route, err
 }

@@ -131,16 +131,12 @@ func TestMigrationKeepsStreamThatWasUsedAgain(t *testing.T) {
 	t.Parallel()
 	d := release.Load(t, "a2345aeb", release.External)
 	bubble.RunAt(t, d.StartTime(), func(t *testing.T) {
-		limited := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.STREAM.DELETE.STORE"}}}
-		address := natstest.Address(serveRelease(t, d, &server.Options{Users: []*server.User{
-			{Username: "limited", Password: "secret", Permissions: limited}, {Username: "full", Password: "secret"},
-		}}))
-		first := launchNode(t, d, "nats://limited:secret@"+address)
+		limitedURL, fullURL := serveReleaseDenying(t, d, "$JS.API.STREAM.DELETE.STORE")
+		first := launchNode(t, d, limitedURL)
 		first.waitForWarning("deleting stream STORE")
 		first.Stop()
 
-		url := "nats://full:secret@" + address
-		_, js := natstest.Connect(t, url)
+		_, js := natstest.Connect(t, fullURL)
 		store, err := js.Stream(t.Context(), "STORE")
 		must(t, err)
 		cfg := store.CachedInfo().Config
@@ -149,7 +145,7 @@ func TestMigrationKeepsStreamThatWasUsedAgain(t *testing.T) {
 		must(t, err)
 		late, err := js.Publish(t.Context(), "stomp.store.late", []byte("late"))
 		must(t, err)
-		launchNode(t, d, url).waitForWarning("the stream STORE has been in use since the copy was made")
+		launchNode(t, d, fullURL).waitForWarning("the stream STORE has been in use since the copy was made")
 		expectLastSequence(t, js, late)
 	})
 }

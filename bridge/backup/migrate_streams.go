@@ -189,7 +189,7 @@ func (r rewriter) renameConsumers(ctx context.Context, streamName string, m *dat
 		return err
 	}
 	deleteConsumer := func(ctx context.Context, name string) error {
-		err := errors.Join(r.cfg.Broker.Sync(), r.checkExclusive())
+		err := r.prepareDeletion()
 		if err == nil {
 			err = r.cfg.Broker.JS.DeleteConsumer(ctx, streamName, name)
 		}

@@ -165,6 +165,16 @@ func serveRelease(t *testing.T, d *release.Data, opts *server.Options) *server.S
 	return natstest.Start(t, opts)
 }
 
+// serveReleaseDenying is like serveRelease. The user in limitedURL may not publish to subject, and the one in fullURL
+// may do everything.
+func serveReleaseDenying(t *testing.T, d *release.Data, subject string) (limitedURL, fullURL string) {
+	limited := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subject}}}
+	address := natstest.Address(serveRelease(t, d, &server.Options{Users: []*server.User{
+		{Username: "limited", Password: "secret", Permissions: limited}, {Username: "full", Password: "secret"},
+	}}))
+	return "nats://limited:secret@" + address, "nats://full:secret@" + address
+}
+
 // announceOldNode sends the heartbeats of a node that does not know the request for its format.
 func announceOldNode(t *testing.T, url string) (stop func()) {
 	nc, _ := natstest.Connect(t, url)
@@ -214,15 +224,12 @@ func TestMigrationNeedsPermissions(t *testing.T) {
 	t.Parallel()
 	d := release.Load(t, "a2345aeb", release.External)
 	bubble.RunAt(t, d.StartTime(), func(t *testing.T) {
-		limited := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.STREAM.RESTORE.*"}}}
-		address := natstest.Address(serveRelease(t, d, &server.Options{Users: []*server.User{
-			{Username: "limited", Password: "secret", Permissions: limited}, {Username: "full", Password: "secret"},
-		}}))
-		n := startNode(t, d.Configure, func(c *connector.Config) { c.NATS.URL = "nats://limited:secret@" + address })
+		limitedURL, fullURL := serveReleaseDenying(t, d, "$JS.API.STREAM.RESTORE.*")
+		n := startNode(t, d.Configure, func(c *connector.Config) { c.NATS.URL = limitedURL })
 		n.send("/queue/meanwhile", "plain")
 		expectText(t, n.warnings(), "needs the NATS permissions of a backup and a restore")
 		n.Stop()
-		n = startNode(t, d.Configure, func(c *connector.Config) { c.NATS.URL = "nats://full:secret@" + address })
+		n = startNode(t, d.Configure, func(c *connector.Config) { c.NATS.URL = fullURL })
 		poll.Until(t, n.Ready)
 		d.Check(t, n.ListenerAddr("tcp"), n.ListenerAddr("admin"))
 	})

@@ -101,10 +101,15 @@ func (r rewriter) hasCurrentFormat(name string) (bool, error) {
 	return err == nil && s.CachedInfo().Config.Metadata[dataformat.MetadataKey] == currentFormat.String(), err
 }
 
+// prepareDeletion waits until everything that was written so far is on disk. After an error, nothing may be deleted.
+func (r rewriter) prepareDeletion() error {
+	return errors.Join(r.cfg.Broker.Sync(), r.checkExclusive())
+}
+
 // delete deletes a stream if it exists, once everything that was written before is on disk.
 func (r rewriter) delete(name string) error {
 	err := r.streams.Retry(func(ctx context.Context) error {
-		if err := errors.Join(r.cfg.Broker.Sync(), r.checkExclusive()); err != nil {
+		if err := r.prepareDeletion(); err != nil {
 			return err
 		}
 		return r.cfg.Broker.JS.DeleteStream(ctx, name)

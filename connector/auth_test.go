@@ -96,6 +96,7 @@ func TestTokenExpiresAfterClockIsSetBack(t *testing.T) {
 	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Auth.Mode = "jwt"
 		cfg.Auth.JWT.HMACSecret = tokens.Secret
+		cfg.Auth.JWT.Audience = tokens.Audience
 	}, func(t *testing.T, srv *node) {
 		now := time.Now()
 		token := tokens.Sign(t, now, tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}, nil, tokens.Values{"sub": "anna", "exp": now.Add(time.Hour).Unix()})

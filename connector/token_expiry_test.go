@@ -14,6 +14,7 @@ func TestEarlyExpiryTimerIsRearmed(t *testing.T) {
 	t.Parallel()
 	runInBubble(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.JWT.HMACSecret, c.Auth.JWT.Leeway = "jwt", tokens.Secret, 0
+		c.Auth.JWT.Audience = tokens.Audience
 	}, func(t *testing.T, srv *node) {
 		expiry := time.Now().Add(6 * time.Second)
 		token := tokens.Sign(t, time.Now(), tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}, nil, tokens.Values{"exp": expiry.Unix()})

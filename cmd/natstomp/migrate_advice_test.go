@@ -102,13 +102,17 @@ func TestKubeMQGuideTokens(t *testing.T) {
 			"sub": "JWT Token", "aud": owner, "iss": nil, "exp": time.Now().Add(24 * time.Hour).Unix(),
 		})
 	}
-	for omitted, want := range map[string]string{"": "for bob", "client_id_claims: [aud]": "for ann"} {
-		addr := startWithPolicy(t, strings.Replace(yaml, omitted, "", 1), policy)
+	for _, claims := range []string{"[aud]", "[sub, aud]"} {
+		addr := startWithPolicy(t, strings.Replace(yaml, "[aud]", claims, 1), policy)
 		bob := rig.Connect(t, addr, "passcode", token("bob"))
 		bob.Subscribe("s", notes)
 		rig.Connect(t, addr, "passcode", token("ann")).PublishWithReceipt(notes, "for ann")
 		bob.Publish(notes, "for bob")
-		bob.ExpectMessage(want)
+		bob.ExpectMessage("for bob")
+	}
+	if conn, err := rig.Open(startWithPolicy(t, strings.Replace(yaml, "client_id_claims: [aud]", "", 1), policy), "passcode", token("ann")); err == nil {
+		_ = conn.Close()
+		t.Error("the default claims accepted a token, although all tokens have the same sub")
 	}
 	addr := startWithPolicy(t, strings.Replace(yaml, "RS512:", "", 1), policy)
 	if conn, err := rig.Open(addr, "passcode", token("ann")); err == nil {

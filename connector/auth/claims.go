@@ -9,6 +9,9 @@ import (
 // maxRoles is the maximum number of roles in a token.
 const maxRoles = 256
 
+// kubeMQSubject is the sub of every token that kubemqctl generates. The token's owner is in aud.
+const kubeMQSubject = "JWT Token"
+
 // claims holds the claims of a verified token.
 type claims map[string]any
 
@@ -27,7 +30,7 @@ func (c claims) clientName(claimNames []string) (string, error) {
 	}
 	for _, claim := range claimNames {
 		value, ok := c[claim]
-		if !ok || value == nil {
+		if !ok || value == nil || claim == "sub" && value == kubeMQSubject {
 			continue
 		}
 		name, ok := value.(string)
@@ -39,7 +42,19 @@ func (c claims) clientName(claimNames []string) (string, error) {
 		}
 		return name, nil
 	}
+	if c["sub"] == kubeMQSubject {
+		return "", newRefusedError(CodeInvalidIdentity, "token: all tokens of kubemqctl have this sub; "+
+			"name the owner in aud, and set auth.jwt.client_id_claims to [aud]")
+	}
 	return "", newRefusedError(CodeInvalidIdentity, "token: the identity claim is missing")
+}
+
+// hasAudience reports whether the claim aud is present and not empty.
+func (c claims) hasAudience() bool {
+	if list, isList := c["aud"].([]any); isList {
+		return len(list) > 0
+	}
+	return c["aud"] != nil && c["aud"] != ""
 }
 
 // isRefreshToken reports whether the token declares itself a refresh, offline or logout token. Issuers sign these with

@@ -399,7 +399,7 @@ func TestCertificateAsKey(t *testing.T) {
 	pemData := append(encodePublicKeyPEM(t, signersByAlgorithm()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
 	s := mustNewService(t, auth.Config{Auth: config.Auth{Mode: auth.ModeJWT, JWT: config.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", pemData)}, ClientIDClaims: []string{"sub"}}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
-		requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()[alg], jsonFields{"kid": "any"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()[alg], jsonFields{"kid": "any"}, jsonFields{"aud": nil}))
 	}
 }
 

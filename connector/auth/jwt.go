@@ -80,10 +80,20 @@ func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Iden
 		return Identity{}, withName(newRefusedError(CodeInvalidClaims, "token expires later than max_token_lifetime allows"), name)
 	}
 	roles, err := claims.roles(v.cfg.RolesClaim)
-	if err := cmp.Or(nameErr, err); err != nil {
+	if err := cmp.Or(nameErr, v.checkUnlistedAudience(claims), err); err != nil {
 		return Identity{}, withName(err, name)
 	}
 	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: SourceToken}, nil
+}
+
+// checkUnlistedAudience refuses a token that names an audience although none is configured. Such a token was issued for
+// another application (RFC 7519, 4.1.3), unless the configuration takes aud for the user's name.
+func (v *tokenVerifier) checkUnlistedAudience(c claims) error {
+	if !c.hasAudience() || v.cfg.Audience != "" || slices.Contains(v.cfg.ClientIDClaims, "aud") {
+		return nil
+	}
+	return newRefusedError(CodeInvalidClaims, "token: has an audience (aud), but auth.jwt.audience is not set; "+
+		"set it to the audience of the tokens that are meant for natstomp")
 }
 
 // verify checks a token's signature, times, issuer and audience, and returns its claims. After an error, the
@@ -160,10 +170,10 @@ func translateJWTError(err error) error {
 		{jwt.ErrTokenMalformed, CodeMalformedToken, "token: malformed"},
 		{jwt.ErrTokenSignatureInvalid, CodeBadSignature, "token: invalid signature"},
 		{jwt.ErrTokenUnverifiable, CodeUnknownKey, "token: no matching key"},
-		{jwt.ErrTokenRequiredClaimMissing, CodeInvalidClaims, "token: exp, iss or aud is missing"},
+		{jwt.ErrTokenRequiredClaimMissing, CodeInvalidClaims, "token: exp is missing, or the iss or aud that auth.jwt.issuer or auth.jwt.audience requires"},
 		{jwt.ErrInvalidType, CodeInvalidClaims, "token: a claim has the wrong type"},
-		{jwt.ErrTokenInvalidIssuer, CodeInvalidClaims, "token: wrong issuer"},
-		{jwt.ErrTokenInvalidAudience, CodeInvalidClaims, "token: wrong audience"},
+		{jwt.ErrTokenInvalidIssuer, CodeInvalidClaims, "token: wrong issuer; iss must equal auth.jwt.issuer"},
+		{jwt.ErrTokenInvalidAudience, CodeInvalidClaims, "token: wrong audience; aud must contain auth.jwt.audience"},
 		{jwt.ErrTokenExpired, CodeExpired, "token: expired"},
 		{jwt.ErrTokenNotValidYet, CodeNotYetValid, "token: nbf is in the future"},
 		{jwt.ErrTokenUsedBeforeIssued, CodeNotYetValid, "token: iat is in the future"},

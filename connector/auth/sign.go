@@ -131,6 +131,10 @@ func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 	if spec.Audience != "" {
 		payload["aud"] = spec.Audience
 	}
+	if payload[spec.NameClaim] != spec.Name {
+		return "", fmt.Errorf("the claim %s cannot hold the identity, because another setting of auth.jwt gives it a value; "+
+			"remove that setting, or change auth.jwt.client_id_claims", spec.NameClaim)
+	}
 	token := jwt.NewWithClaims(jwt.GetSigningMethod(k.secret.algorithm), payload)
 	if spec.KeyID != "" {
 		token.Header["kid"] = spec.KeyID

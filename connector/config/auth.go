@@ -64,8 +64,8 @@ type JWT struct {
 	JWKS string `yaml:"jwks"`
 	// Issuer is the required value of a JWT's "iss" claim. If the setting is empty, natstomp accepts any issuer.
 	Issuer string `yaml:"issuer"`
-	// Audience is the value that a JWT's "aud" claim must contain. If the setting is empty, natstomp accepts any
-	// audience.
+	// Audience is the value that a JWT's "aud" claim must contain. If the setting is empty, natstomp refuses a JWT
+	// that has an audience, unless auth.jwt.client_id_claims lists "aud".
 	Audience string `yaml:"audience"`
 	// Leeway is the allowed difference between the clocks of the JWT issuer and natstomp. Default 30 s.
 	Leeway time.Duration `yaml:"leeway"`

@@ -34,7 +34,7 @@ func (v *validator) checkAdminLogins(c ValidationInput) {
 		v.addError(path+".team", "", "cannot be combined with an Allow, Frame or Send hook, which team members would bypass", "")
 	}
 	if c.Auth.HasMethod("jwt") && c.Auth.JWT.Audience == "" {
-		v.addError("auth.jwt.audience", "", "is required with "+path, "otherwise a token for any other application could sign in")
+		v.addError("auth.jwt.audience", "", "is required with "+path, "otherwise any token without an audience could sign in")
 	}
 	host, _, _ := net.SplitHostPort(l.Address) // checkListeners reports an invalid address.
 	if c.Auth.Mode != "jwt" && l.CertFile == "" && !c.AllowInsecure && !(endpoint{host: host}).isLoopback() {

@@ -12,6 +12,7 @@ import (
 func enableJWTLogins(cfg *connector.Config) {
 	cfg.Auth.Mode = "jwt"
 	cfg.Auth.JWT.HMACSecret = tokens.Secret
+	cfg.Auth.JWT.Audience = tokens.Audience
 	cfg.NATS.Embedded.Listen = "off"
 }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"strings"
 
 	"github.com/natstomp/natstomp/connector/access"
@@ -26,9 +27,23 @@ const (
 	generatedOperatorName = "(generated token)" // for Config.AdminToken
 )
 
+// protectAdminListener makes the admin listener require credentials, and keeps it usable for the host application and
+// the natstomp command. Call it if clients must log in, because the admin API bypasses their logins.
+func (c *Config) protectAdminListener() {
+	if c.AdminToken == "" {
+		c.AdminToken = Secret(auth.NewAdminToken())
+	}
+	if c.AdminTokenDirs == nil {
+		c.AdminTokenDirs = auth.AdminTokenDirs(os.Getenv)
+	}
+}
+
+// AdminToken returns a token with full access to the admin listener: Config.AdminToken, or else the random token that
+// [New] generates if clients must log in. Otherwise it returns "".
+func (s *Server) AdminToken() Secret { return s.cfg.AdminToken }
+
 // openAdminListener opens the admin listener. If it requires credentials, it also writes the token file for the
-// natstomp command, before it serves the first request. With a Login hook, the listener always requires credentials,
-// because the admin API bypasses the hooks.
+// natstomp command, before it serves the first request.
 func (s *Server) openAdminListener() error {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
@@ -37,7 +52,7 @@ func (s *Server) openAdminListener() error {
 		ListenerHost: listenHost, Hostnames: cfg.Hostnames, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure,
 	}
 	spec := adminListenSpec(cfg)
-	if len(cfg.Tokens) == 0 && cfg.Roles.IsEmpty() && s.cfg.AdminToken == "" && s.cfg.Hooks.Login == nil {
+	if len(cfg.Tokens) == 0 && cfg.Roles.IsEmpty() && s.cfg.AdminToken == "" {
 		return s.openHTTPListener(spec, accessGuard.Handler(s.adminService.Handler()))
 	}
 	operators, err := auth.NewOperators(cfg.Tokens)

@@ -90,11 +90,13 @@ type Config struct {
 	Audit *slog.Logger `yaml:"-"`
 	// AdminToken is a token with full access to the admin listener, in addition to listeners.admin.tokens. It must be
 	// long and random. If it is set, callers on the same machine need credentials too. The natstomp command passes its
-	// generated token here. Behind a load balancer, give all nodes the same token. Default none.
+	// generated token here. Behind a load balancer, give all nodes the same token. Default: if clients must log in, a
+	// random token, which [Server.AdminToken] returns; otherwise none.
 	AdminToken Secret `yaml:"-"`
 	// AdminTokenDirs lists directories for the token file, which gives the natstomp command full access to the admin
-	// listener. If listeners.admin.tokens or AdminToken is set, Start writes the file (mode 0600) to the first
-	// directory that it can create or write to, and Shutdown removes it. Default none: no file is written.
+	// listener. If that listener requires credentials, Start writes the file (mode 0600) to the first directory that it
+	// can create or write to, and Shutdown removes it. With an empty list, no file is written. Default nil: if clients
+	// must log in, the directories in which the natstomp command looks; otherwise none.
 	AdminTokenDirs []string `yaml:"-"`
 	// Settings is the effective configuration as the admin API shows it to operators. It is only used for display.
 	// Default none.
@@ -172,7 +174,7 @@ func (c Config) embeddedListenAddress() string {
 	switch {
 	case c.NATS.Embedded.Listen != "auto":
 		return c.NATS.Embedded.Listen
-	case c.authMode() != "none" && !c.hasNativeLogin():
+	case c.RequiresLogin() && !c.hasNativeLogin():
 		return "off"
 	}
 	return "127.0.0.1:4222"
@@ -182,6 +184,10 @@ func (c Config) embeddedListenAddress() string {
 func (c Config) hasNativeLogin() bool {
 	return len(c.NATS.Embedded.Users) > 0 || c.NATS.Embedded.ConfigFile != ""
 }
+
+// RequiresLogin reports whether clients must log in: auth.mode is not "none", a listener requires client certificates,
+// or there is a Login hook.
+func (c Config) RequiresLogin() bool { return c.authMode() != "none" }
 
 // authMode returns the value of Status.AuthMode.
 func (c Config) authMode() string {

@@ -33,8 +33,8 @@
 // A Login hook only identifies clients. They can use every destination until you add an Allow hook or a policy.
 //
 // Two ports bypass all hooks, so a Login hook changes their defaults. The port for native NATS clients is closed. To
-// open it, set cfg.NATS.Embedded.Users. The admin listener (127.0.0.1:8161) serves only health probes and metrics until
-// you give it credentials, such as cfg.AdminToken.
+// open it, set cfg.NATS.Embedded.Users. The admin listener (127.0.0.1:8161) needs credentials, such as the result of
+// [Server.AdminToken], for everything but health probes and metrics.
 //
 // # Several nodes
 //

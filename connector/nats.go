@@ -103,7 +103,8 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 // needsOperator reports whether an error of tryInitNATS will not go away by itself.
 func needsOperator(err error) bool {
 	_, isAmbiguous := errors.AsType[*dataformat.AmbiguousError](err)
-	return isAmbiguous || errors.Is(err, dataformat.ErrNewer) || errors.Is(err, broker.ErrServerTooOld) || errors.Is(err, router.ErrSharedBinding)
+	return isAmbiguous || errors.Is(err, dataformat.ErrNewer) || errors.Is(err, broker.ErrServerTooOld) ||
+		errors.Is(err, broker.ErrOpenNATS) || errors.Is(err, router.ErrSharedBinding)
 }
 
 // handleNATSReconnect resumes the work that was waiting for a connection to NATS.
@@ -242,7 +243,7 @@ func (s *Server) brokerOptions() broker.Options {
 		MemoryLimit:          int64(s.cfg.MemoryLimit),
 		Cluster:              s.cfg.Cluster,
 		IsClientPortOptional: s.isNATSPortOptional,
-		RequiresLogin:        s.cfg.authMode() != "none",
+		RequiresLogin:        s.cfg.RequiresLogin(),
 		AllowInsecure:        s.cfg.AllowInsecure,
 		HasClientCA:          len(resolve.ClientCAFiles(s.cfg.Listeners)) > 0,
 	}

@@ -93,7 +93,10 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{}), shutdownDone: make(chan struct{}), failed: make(chan struct{})}
 	s.cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
-	s.isNATSPortOptional = cfg.NATS.Embedded.Listen == "auto" && cfg.authMode() != "none"
+	s.isNATSPortOptional = cfg.NATS.Embedded.Listen == "auto" && cfg.RequiresLogin()
+	if cfg.RequiresLogin() {
+		s.cfg.protectAdminListener()
+	}
 	s.log = s.newQueuedLogger(cfg.Logger)
 	s.auditLog = s.log
 	if cfg.Audit != nil {
@@ -141,9 +144,9 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError, RedeliverTopics: cfg.Destinations.RedeliverTopics,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
-		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
+		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.RequiresLogin(),
 		IsJMS:          cfg.Headers.JMS,
-		AddsUserID:     cfg.Headers.JMSXUserID && cfg.authMode() != "none",
+		AddsUserID:     cfg.Headers.JMSXUserID && cfg.RequiresLogin(),
 		Dialect:        headers.Dialect(cfg.Headers.Dialect),
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,

@@ -39,7 +39,7 @@ type Options struct {
 	Cluster config.Cluster
 	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has a login.
 	IsClientPortOptional bool
-	// RequiresLogin refuses any port of the embedded server that needs no login.
+	// RequiresLogin refuses an external server, and any port of the embedded server, that needs no login.
 	RequiresLogin bool
 	// AllowInsecure allows such a port on an address that other machines can reach, unless RequiresLogin is set.
 	AllowInsecure bool
@@ -110,8 +110,9 @@ type Broker struct {
 	stopDiskWatchdog func()
 
 	// These fields are only set for an external NATS server.
-	external  *externalNATS
-	connGroup *connGroup
+	external      *externalNATS
+	connGroup     *connGroup
+	requiresLogin bool
 }
 
 // Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
@@ -124,6 +125,7 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		DataConn: newConn(cfg.PublishTimeout), ControlConn: newConn(cfg.PublishTimeout), WildcardConn: newConn(cfg.PublishTimeout),
 	}
 	if cfg.External() {
+		b.requiresLogin = o.RequiresLogin
 		if err := b.startExternal(); err != nil {
 			// A broker that failed to start has stored no data, so a shutdown error can be ignored.
 			_, _ = b.shutdown(startTimeout)
@@ -263,8 +265,11 @@ func (b *Broker) CheckReady() error {
 	if !b.IsShared() || b.Replicas() > 0 {
 		return nil
 	}
-	if err := b.lastProbeErr.Load(); err != nil && b.IsCluster() {
+	switch err := b.lastProbeErr.Load(); {
+	case err != nil && b.IsCluster():
 		return *err
+	case err != nil && errors.Is(*err, ErrOpenNATS):
+		return fmt.Errorf("%w: %w", ErrNotReady, *err)
 	}
 	return fmt.Errorf("%w: waiting for JetStream", ErrNotReady)
 }
@@ -327,7 +332,7 @@ func (b *Broker) ExternalURLs() string {
 	if !b.IsExternal() {
 		return ""
 	}
-	return b.external.redactedURLs()
+	return strings.Join(b.external.redactedURLs(), ",")
 }
 
 // OnReconnect registers f to be called each time a connection to an external server is established. The first call may

@@ -15,7 +15,7 @@ import (
 // the store directory nor a port, so it can run next to a started Broker.
 func Check(cfg Config, o Options) error {
 	if cfg.External() {
-		return checkExternal(cfg)
+		return checkExternal(cfg, o)
 	}
 	opts, _, err := serverOptions(cfg.Embedded, o)
 	if err != nil || cfg.Embedded.ConfigFile == "" {
@@ -33,8 +33,11 @@ func Check(cfg Config, o Options) error {
 }
 
 // checkExternal goes through the steps of connecting to an external server, up to the point of dialing.
-func checkExternal(cfg Config) error {
+func checkExternal(cfg Config, o Options) error {
 	e, err := newExternalNATS(cfg)
+	if err == nil && o.RequiresLogin {
+		err = e.checkHasCredentials()
+	}
 	if err != nil {
 		return err
 	}

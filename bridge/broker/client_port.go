@@ -53,27 +53,35 @@ func (l portLogin) isRequired(opts *server.Options, connectionType string, mapsC
 	return len(opts.Users) > 0 || l.password != "" || l.token != ""
 }
 
-// checkPortLogins returns an error if a port of the embedded server lacks a login that o requires. Call it after
-// server.NewServer, which fills in the default hosts and may add a user for anonymous clients.
-func checkPortLogins(opts *server.Options, o Options) error {
+// embeddedPort describes a way into the embedded server.
+type embeddedPort struct {
+	name, host, hint string
+	tls              *tls.Config
+	isOpen, hasLogin bool
+	isForBrowsers    bool
+}
+
+// portsWithoutLogin returns the ports of the embedded server that admit anyone. Call it after server.NewServer, which
+// fills in the default hosts and may add a user for anonymous clients.
+func portsWithoutLogin(opts *server.Options, o Options) []embeddedPort {
 	mqtt, ws := &opts.MQTT, &opts.Websocket
 	mqttLogin := portLogin{mqtt.NoAuthUser, mqtt.Username, mqtt.Password, mqtt.Token}
 	wsLogin := portLogin{ws.NoAuthUser, ws.Username, ws.Password, ws.Token}
 	const addUsers = "list users with passwords in the top-level authorization block, do not set no_auth_user, " +
 		"and limit the users of verify_and_map with allowed_connection_types"
-	for _, port := range []struct {
-		name, host, hint string
-		tls              *tls.Config
-		isOpen, hasLogin bool
-	}{
-		{"the direct NATS port", opts.Host, addUsers, opts.TLSConfig, !opts.DontListen, portLogin{}.isRequired(opts, "STANDARD", false)},
-		{"the MQTT port", mqtt.Host, addUsers, mqtt.TLSConfig, mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT", mqtt.TLSMap)},
-		{"the WebSocket port", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0, wsLogin.isRequired(opts, "WEBSOCKET", ws.TLSMap)},
-		{"MQTT over WebSocket", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0 && mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT_WS", mqtt.TLSMap)},
-		{"the monitoring port", opts.HTTPHost, "remove http", nil, opts.HTTPPort != 0, false},
-	} {
+	return slices.DeleteFunc([]embeddedPort{
+		{"the direct NATS port", opts.Host, addUsers, opts.TLSConfig, !opts.DontListen, portLogin{}.isRequired(opts, "STANDARD", false), false},
+		{"the MQTT port", mqtt.Host, addUsers, mqtt.TLSConfig, mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT", mqtt.TLSMap), false},
+		{"the WebSocket port", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0, wsLogin.isRequired(opts, "WEBSOCKET", ws.TLSMap), true},
+		{"MQTT over WebSocket", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0 && mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT_WS", mqtt.TLSMap), true},
+		{"the monitoring port", opts.HTTPHost, "remove http", nil, opts.HTTPPort != 0, false, false},
+	}, func(port embeddedPort) bool { return !port.isOpen || port.hasLogin || o.isCertificateLogin(port.tls) })
+}
+
+// checkPortLogins returns an error if a port of the embedded server lacks a login that o requires.
+func checkPortLogins(opts *server.Options, o Options) error {
+	for _, port := range portsWithoutLogin(opts, o) {
 		switch {
-		case !port.isOpen || port.hasLogin || o.isCertificateLogin(port.tls):
 		case o.RequiresLogin:
 			return fmt.Errorf("%s needs no login, although STOMP clients must log in (%s)", port.name, port.hint)
 		case !o.AllowInsecure && port.host != "localhost" && !net.ParseIP(port.host).IsLoopback():
@@ -82,6 +90,16 @@ func checkPortLogins(opts *server.Options, o Options) error {
 		}
 	}
 	return nil
+}
+
+// refuseForeignPages gives a WebSocket port without a login a list of origins, because nats-server otherwise admits
+// every web page. Its same_origin does not stop DNS rebinding.
+func refuseForeignPages(opts *server.Options, o Options) {
+	isOpenToPages := slices.ContainsFunc(portsWithoutLogin(opts, o), func(port embeddedPort) bool { return port.isForBrowsers })
+	if isOpenToPages && len(opts.Websocket.AllowedOrigins) == 0 {
+		opts.Websocket.AllowedOrigins = []string{"http://localhost"}
+		o.Logger.Info("the NATS WebSocket port has no login, so it refuses web pages; list them in its allowed_origins")
+	}
 }
 
 // checkPortsAreFree returns an error if the client port or the cluster port is in use, which nats-server would only

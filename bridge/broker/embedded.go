@@ -146,6 +146,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if err := checkPortLogins(opts, o); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
+	refuseForeignPages(opts, o)
 	if isPortSimulated {
 		if b.simulatedAddr, err = network.Simulated.Forward(b.cfg.Embedded.Listen, b.srv.InProcessConn); err != nil {
 			return err
@@ -254,8 +255,20 @@ func readConfigFile(path string) (*server.Options, error) {
 		err = errors.New("verify_and_map in the top-level tls block would lock out natstomp's own connections; use verify")
 	} else if err == nil && opts.JetStreamOldKey != "" { // See checkEncryptionKey.
 		err = errors.New("prev_key is not supported; " + changeKeyAdvice)
+	} else if err == nil && hasPlaceholderLogin(opts) {
+		err = errors.New("a password or token contains a placeholder, which NATS does not expand in quotes or braces; " +
+			"to take it from the environment variable NAME, write $NAME without quotes")
 	}
 	return opts, err
+}
+
+// hasPlaceholderLogin reports whether a NATS configuration file has a password or token such as "${NAME}".
+func hasPlaceholderLogin(opts *server.Options) bool {
+	secrets := []string{opts.Password, opts.Authorization, opts.MQTT.Password, opts.MQTT.Token, opts.Websocket.Password, opts.Websocket.Token}
+	for _, u := range opts.Users {
+		secrets = append(secrets, u.Password)
+	}
+	return slices.ContainsFunc(secrets, func(secret string) bool { return config.Secret(secret).HasPlaceholder() })
 }
 
 // isServerSetting reports whether nats-server knows a top-level key. Any other key can only define a variable. A known

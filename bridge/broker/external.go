@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -86,17 +87,17 @@ func (e *externalNATS) urls() []string {
 	return urls
 }
 
-// redactedURLs returns the URLs for display, without credentials.
-func (e *externalNATS) redactedURLs() string {
+// redactedURLs returns the URLs without their credentials.
+func (e *externalNATS) redactedURLs() []string {
 	urls := e.urls()
 	for i, text := range urls {
-		if u, err := url.Parse(text); err == nil && u.User != nil {
-			u.User = nil
-			urls[i] = u.String()
-		}
+		urls[i] = urlCredentialsPattern.ReplaceAllString(text, "$1")
 	}
-	return strings.Join(urls, ",")
+	return urls
 }
+
+// urlCredentialsPattern matches a URL up to its host. nats.go also accepts a URL without a scheme.
+var urlCredentialsPattern = regexp.MustCompile(`^(\w+://)?.*@`)
 
 func (e *externalNATS) connect(opts []nats.Option) (*nats.Conn, error) {
 	configuredOpts, err := e.options()

@@ -57,10 +57,16 @@ func (b *Broker) ProbeJetStream(ctx context.Context) error {
 	return nil
 }
 
-// probeExternal checks the server's version and the access to JetStream, and returns the replica count for new streams.
+// probeExternal checks the server's version, its login and the access to JetStream, and returns the replica count for
+// new streams.
 func (b *Broker) probeExternal(ctx context.Context) (replicas int, err error) {
 	if v := b.ServerVersion(); isServerTooOld(v) {
 		return 0, fmt.Errorf("%w: it has version %s, and natstomp needs %s or later", ErrServerTooOld, v, minServerVersion)
+	}
+	if b.requiresLogin {
+		if err := b.checkRefusesStrangers(ctx); err != nil {
+			return 0, err
+		}
 	}
 	if _, err := b.JS.AccountInfo(ctx); err != nil {
 		return 0, fmt.Errorf("%w: checking JetStream access for the NATS account: %s", ErrNotReady, err.Error())

@@ -16,9 +16,8 @@ import (
 )
 
 // formatStartupBanner returns the summary that serve prints after starting: the version, the sources of the
-// configuration, the listeners, the web UI, NATS, durability, authentication and readiness. tokenDescription is the
-// result of setGeneratedToken.
-func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status connector.Status, tokenDescription string) string {
+// configuration, the listeners, the web UI, NATS, durability, authentication and readiness.
+func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status connector.Status, generated tokenBanner) string {
 	var text strings.Builder
 	addLine := func(name, value string) { fmt.Fprintf(&text, "  %-14s %s\n", name, value) }
 	fmt.Fprintf(&text, "natstomp %s\n", build.version)
@@ -34,9 +33,9 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 		hasGateway = hasGateway || l.Name == "nats"
 		addLine(strings.Replace(l.Name, "nats", "nats gateway", 1), l.Address)
 		if l.Name == "admin" {
-			addLine("web UI", webUIURL(l.Address, config.Config))
-			if tokenDescription != "" {
-				addLine("admin token", tokenDescription)
+			addLine("web UI", webUIURL(l.Address, config.Config, generated.token))
+			if generated.description != "" {
+				addLine("admin token", generated.description)
 			}
 		}
 	}
@@ -83,13 +82,13 @@ func printWhenReady(ctx context.Context, w io.Writer, s server, line string) {
 
 // webUIURL returns the URL at which a browser on this machine reaches the web UI. A generated token is in the URL's
 // fragment, which browsers do not send to servers or proxies.
-func webUIURL(adminAddress string, config connector.Config) string {
+func webUIURL(adminAddress string, config connector.Config, token connector.Secret) string {
 	u := url.URL{Scheme: "http", Host: cli.DialAddress(adminAddress), Path: "/"}
 	if config.Listeners.Admin.CertFile != "" {
 		u.Scheme = "https"
 	}
-	if config.AdminToken != "" {
-		u.Fragment = "token=" + config.AdminToken.Reveal()
+	if token != "" {
+		u.Fragment = "token=" + token.Reveal()
 	}
 	return u.String()
 }

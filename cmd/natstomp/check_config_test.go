@@ -36,6 +36,9 @@ func TestCheckConfigAgreesWithServe(t *testing.T) {
 	)
 	for _, tt := range []struct{ settings, want string }{
 		{"--limits-body 5", "needs a unit"},
+		{external + " --auth-mode jwt --authz-policy " + rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow") + " NATSTOMP_AUTH_JWT_HMAC_SECRET=0123456789abcdef0123456789abcdef", "has no credentials for NATS"},
+		{"--nats-embedded-store-dir ~/data", "write the full path"},
+		{natsFile(`authorization { token: "${TOKEN}" }`), "write $NAME without quotes"},
 		{natsFile("nonsense: 1"), `unknown field "nonsense"`},
 		{natsFile("cluster { port: 6222 }"), `"cluster" is not supported`},
 		{natsFile(`server_name: "a b"`), "cannot contain spaces"},

@@ -4,45 +4,79 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"strings"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// needsGeneratedToken reports whether the admin listener is reachable from other machines but has no credentials
-// configured.
-func needsGeneratedToken(listener connector.AdminListener) bool {
+// needsGeneratedToken reports whether the admin listener must require credentials, but has none configured.
+func needsGeneratedToken(config *connector.Config) bool {
+	listener := config.Listeners.Admin
 	host, _, err := net.SplitHostPort(listener.Address)
 	if err != nil { // The listener is disabled.
 		return false
 	}
 	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-	return !isLoopback && len(listener.Tokens) == 0 && listener.ClientCAFile == ""
+	return (config.RequiresLogin() || !isLoopback) && len(listener.Tokens) == 0 && listener.ClientCAFile == ""
 }
 
-// setGeneratedToken sets config.AdminToken to the node's generated token, if the node needs one. It returns a text for
-// the startup banner that describes the token, or "" if there is no token.
-func setGeneratedToken(config *connector.Config, log *slog.Logger) (description string) {
-	if !needsGeneratedToken(config.Listeners.Admin) {
-		return ""
+// checkBeforeStoringToken repeats the server's checks, so that a refused start leaves the data directory as it is.
+func checkBeforeStoringToken(config connector.Config) error {
+	if !config.NATS.External() {
+		if _, _, err := dataformat.ReadDirectory(config.NATS.Embedded.StoreDir); err != nil {
+			return err
+		}
+	}
+	s, err := connector.New(config)
+	if err != nil {
+		return err
+	}
+	return s.Check()
+}
+
+// tokenBanner is what the startup banner shows of the generated token. Both fields are empty if there is no token.
+type tokenBanner struct {
+	// token goes into the link to the web UI. It is empty if it must not be printed.
+	token       connector.Secret
+	description string
+}
+
+// setGeneratedToken sets config.AdminToken to the node's generated token, if the node needs one. If clients must log
+// in, the result has the token only if the banner goes to a terminal, because the readers of a log may have no login.
+func setGeneratedToken(config *connector.Config, isTerminal bool, log *slog.Logger) tokenBanner {
+	if !needsGeneratedToken(config) {
+		return tokenBanner{}
 	}
 	storeDir := config.NATS.Embedded.StoreDir
-	if token := auth.DeriveAdminToken(config.Cluster.Token); token != "" {
-		config.AdminToken = connector.Secret(token)
-		if err := token.Store(storeDir); err != nil {
-			log.Warn("failed to store the generated admin token for natstomp admin-token --show-generated", "err", err)
-		}
-		return "derived from cluster.token, valid on all nodes (to replace it, run natstomp admin-token)"
+	if absoluteDir, err := filepath.Abs(storeDir); err == nil {
+		storeDir = absoluteDir
 	}
-	token, err := auth.LoadOrCreateAdminToken(storeDir)
+	token, description, err := obtainToken(config.Cluster.Token, storeDir)
 	config.AdminToken = connector.Secret(token)
 	if err != nil {
-		log.Warn("failed to store the generated admin token; it changes at each start", "err", err)
-		return "generated, valid until natstomp stops (for a permanent token, run natstomp admin-token)"
+		log.Warn("failed to store the generated admin token", "err", err)
 	}
-	path := auth.StoredAdminTokenPath(storeDir)
-	if absolutePath, err := filepath.Abs(path); err == nil {
-		path = absolutePath
+	switch {
+	case isTerminal || !config.RequiresLogin():
+		return tokenBanner{config.AdminToken, description}
+	case err != nil:
+		return tokenBanner{description: "not stored, and printed only to a terminal (to create one, run natstomp admin-token)"}
 	}
-	return "generated, kept in " + path + " (to replace it, run natstomp admin-token)"
+	return tokenBanner{description: "to show it, run natstomp admin-token --show-generated --nats-embedded-store-dir " + quoteForShell(storeDir)}
 }
+
+// obtainToken returns the node's generated token and describes it. An error means that the token is not in storeDir.
+func obtainToken(clusterToken, storeDir string) (token auth.AdminToken, description string, err error) {
+	if token = auth.DeriveAdminToken(clusterToken); token != "" {
+		return token, "derived from cluster.token, valid on all nodes (to replace it, run natstomp admin-token)", token.Store(storeDir)
+	}
+	if token, err = auth.LoadOrCreateAdminToken(storeDir); err != nil {
+		return token, "generated, valid until natstomp stops (for a permanent token, run natstomp admin-token)", err
+	}
+	return token, "generated, kept in " + auth.StoredAdminTokenPath(storeDir) + " (to replace it, run natstomp admin-token)", nil
+}
+
+// quoteForShell returns text as one word of a POSIX shell.
+func quoteForShell(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

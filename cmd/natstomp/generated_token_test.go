@@ -16,12 +16,39 @@ func TestNeedsGeneratedToken(t *testing.T) {
 		"0.0.0.0:8161": true, ":8161": true, "[::]:8161": true, "10.0.0.1:8161": true, "broker.example:8161": true,
 		"127.0.0.1:8161": false, "[::1]:8161": false, "localhost:8161": false, "off": false, "": false,
 	} {
-		if got := needsGeneratedToken(connector.AdminListener{Address: address}); got != want {
+		config := connector.DefaultConfig()
+		config.Listeners.Admin.Address = address
+		if got := needsGeneratedToken(&config); got != want {
 			t.Errorf("%q: got %v, want %v", address, got, want)
 		}
+		config.Auth.Mode = "users"
+		if got, want := needsGeneratedToken(&config), strings.Contains(address, ":"); got != want {
+			t.Errorf("%q with logins: got %v, want %v", address, got, want)
+		}
+		config.Listeners.Admin.ClientCAFile = "ca.pem"
+		if needsGeneratedToken(&config) {
+			t.Errorf("%q: a listener that requires client certificates gets a token", address)
+		}
 	}
-	if needsGeneratedToken(connector.AdminListener{Address: ":8161", ClientCAFile: "ca.pem"}) {
-		t.Error("a listener that requires client certificates gets a token")
+}
+
+// TestBannerShowsTokenOnlyToTerminal checks who learns the generated token from the banner.
+func TestBannerShowsTokenOnlyToTerminal(t *testing.T) {
+	for _, tt := range []struct {
+		mode                  string
+		isTerminal, wantToken bool
+	}{{"none", false, true}, {"none", true, true}, {"users", true, true}, {"users", false, false}} {
+		config := connector.DefaultConfig()
+		config.Listeners.Admin.Address = ":8161"
+		config.Auth.Mode = tt.mode
+		config.NATS.Embedded.StoreDir = t.TempDir()
+		banner := setGeneratedToken(&config, tt.isTerminal, slog.New(slog.DiscardHandler))
+		if config.AdminToken == "" || (banner.token == config.AdminToken) != tt.wantToken {
+			t.Errorf("%+v: got the token %q in the banner", tt, banner.token.Reveal())
+		}
+		if hasCommand := strings.Contains(banner.description, "--show-generated"); hasCommand == tt.wantToken {
+			t.Errorf("%+v: got the description %q", tt, banner.description)
+		}
 	}
 }
 
@@ -30,7 +57,7 @@ func generateToken(t *testing.T, clusterToken, storeDir string) string {
 	t.Helper()
 	var config connector.Config
 	config.Listeners.Admin.Address, config.Cluster.Token, config.NATS.Embedded.StoreDir = ":8161", clusterToken, storeDir
-	setGeneratedToken(&config, slog.New(slog.DiscardHandler))
+	setGeneratedToken(&config, false, slog.New(slog.DiscardHandler))
 	token := config.AdminToken.Reveal()
 	if stored := string(auth.ReadStoredAdminToken(storeDir)); token == "" || stored != token {
 		t.Fatalf("got the token %q, and %q in the file", token, stored)

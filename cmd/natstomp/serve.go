@@ -12,13 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/logging"
-	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // stopTimeout is the longest time that a graceful shutdown may take.
@@ -39,9 +37,10 @@ You can change a setting in the configuration file, with an environment variable
 or with a flag. Flags override environment variables, which override the file.
 Settings that hold secrets, such as passwords, have no flags.
 
-If other machines can reach the admin listener and it has no credentials,
-natstomp generates an admin token and prints a link to the web UI that contains
-the token.
+If clients must log in, or other machines can reach the admin listener, natstomp
+generates an admin token, unless that listener has other credentials. It prints
+a link to the web UI that contains the token. With logins, only a terminal gets
+the token, and a log gets the command that shows it.
 
 With --temporary, natstomp runs a throwaway broker for tests. It listens on free
 loopback ports, keeps messages in memory, and prints its addresses as one line
@@ -92,9 +91,8 @@ func runServe(p cli.Process, source *settings.Source) (err error) {
 		}
 		defer func() { err = errors.Join(err, removeDir()) }()
 	}
-	if nats := config.Config.NATS; !nats.External() {
-		// The server checks this too, but only after serve has written the admin token to the directory.
-		if _, _, err := dataformat.ReadDirectory(nats.Embedded.StoreDir); err != nil {
+	if needsGeneratedToken(&config.Config) {
+		if err := checkBeforeStoringToken(config.Config); err != nil {
 			return err
 		}
 	}
@@ -119,7 +117,7 @@ var _ server = (*connector.Server)(nil)
 // serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
 func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
-	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" && len(resolve.ClientCAFiles(c.Listeners)) == 0 && !config.IsTemporary {
+	if c := config.Config; c.AllowInsecure && !c.RequiresLogin() && !config.IsTemporary {
 		// The write error is ignored, so that the server starts even if this warning cannot be printed.
 		_ = cli.WriteWithTimeout(p.Stdout, "WARNING: natstomp accepts clients without authentication (allow_insecure is true and auth.mode is none)\n")
 	}
@@ -140,10 +138,10 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	defer func() { err = errors.Join(err, auditLog.close()) }()
 	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, auditLog.logger()
 	config.Config.Version = build.version
-	var tokenDescription string
+	var generated tokenBanner
 	if !config.IsTemporary {
 		config.Config.AdminTokenDirs = auth.AdminTokenDirs(p.Getenv)
-		tokenDescription = setGeneratedToken(&config.Config, log)
+		generated = setGeneratedToken(&config.Config, cli.IsTerminal(p.Stdout), log)
 	}
 	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {
@@ -163,7 +161,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 		status := s.Status()
 		if config.IsTemporary {
 			wg.Go(func() { printWhenReady(ctx, p.Stdout, s, formatAddresses(status, config.Config.AdminToken)) })
-		} else if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, status, tokenDescription)); err != nil {
+		} else if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, status, generated)); err != nil {
 			log.Warn("failed to print startup banner", "err", err)
 		} else if status.NotReadyReason != "" {
 			wg.Go(func() { printWhenReady(ctx, p.Stdout, s, "ready\n") })

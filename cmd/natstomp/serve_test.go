@@ -156,7 +156,7 @@ func TestBanner(t *testing.T) {
 		NATS:       connector.NATSStatus{Mode: "embedded", ServerVersion: "2.15.3", ClientAddress: "127.0.0.1:4222", StoreDir: "/data"},
 		Durability: "os",
 		AuthMode:   "none",
-	}, "")
+	}, tokenBanner{})
 	want := `natstomp 1.2.3
   configuration  natstomp.yaml
   tcp            127.0.0.1:61613
@@ -177,7 +177,7 @@ func TestBannerNamesGatewayIfLoginsCloseDirectPort(t *testing.T) {
 	for listen, want := range map[string]bool{"auto": true, "off": false} {
 		var config settings.LoadedConfig
 		config.Config.NATS.Embedded.Listen = listen
-		out := formatStartupBanner(buildInfo{}, config, connector.Status{AuthMode: "jwt"}, "")
+		out := formatStartupBanner(buildInfo{}, config, connector.Status{AuthMode: "jwt"}, tokenBanner{})
 		if strings.Contains(out, "listeners.nats") != want {
 			t.Errorf("%s: got\n%s", listen, out)
 		}
@@ -188,7 +188,7 @@ func TestBannerWithGateway(t *testing.T) {
 	var config settings.LoadedConfig
 	config.Config.NATS.Embedded.Listen = "auto"
 	status := connector.Status{Listeners: []connector.ListenerStatus{{Name: "nats", Address: "127.0.0.1:4223"}}}
-	out := formatStartupBanner(buildInfo{}, config, status, "")
+	out := formatStartupBanner(buildInfo{}, config, status, tokenBanner{})
 	for _, want := range []string{"nats gateway   127.0.0.1:4223\n", "nats clients   only through the gateway"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the banner has no %q:\n%s", want, out)
@@ -206,7 +206,7 @@ func TestBannerWebUIURL(t *testing.T) {
 		var config settings.LoadedConfig
 		config.Config.Listeners.Admin.CertFile = tt.certFile
 		status := connector.Status{Listeners: []connector.ListenerStatus{{Name: "admin", Address: tt.address}}}
-		out := formatStartupBanner(buildInfo{}, config, status, "")
+		out := formatStartupBanner(buildInfo{}, config, status, tokenBanner{})
 		if want := "\n  web UI         " + tt.want + "\n"; !strings.Contains(out, want) {
 			t.Errorf("got\n%s\nwant %q in it", out, want)
 		}
@@ -219,7 +219,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 			Mode: "external", ServerVersion: "2.15.3", ServerName: "n1", Cluster: "c", Address: "nats://a:1,nats://b:1", Replicas: 3,
 		},
 		Durability: "nats;r=3", AuthMode: "jwt",
-	}, "")
+	}, tokenBanner{})
 	for _, want := range []string{
 		"external nats-server 2.15.3 n1 in cluster c at nats://a:1,nats://b:1, 3 replicas for new streams\n", "\nready\n",
 		"nats;r=3 (a receipt confirms that a queue message is stored by NATS", "jwt (clients log in with a JWT)",
@@ -234,7 +234,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 func TestBannerWithoutNATS(t *testing.T) {
 	out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, connector.Status{
 		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReadyReason: "NATS is not available: why",
-	}, "")
+	}, tokenBanner{})
 	for _, want := range []string{"external NATS at nats://a:1, not connected\n", "\nnot ready, retrying: NATS is not available: why\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("got\n%s\nwant %q in it", out, want)

@@ -14,7 +14,7 @@ import (
 const temporaryDirPrefix = "natstomp-temporary-"
 
 // prepareTemporary gives a temporary broker a new data directory, and returns a function that removes it. If the admin
-// listener needs credentials, it also generates a token, which takes the place of the token files.
+// listener needs credentials, it also generates a token.
 func prepareTemporary(config *connector.Config) (remove func() error, err error) {
 	removeAbandonedDirs()
 	dir, err := os.MkdirTemp("", temporaryDirPrefix)
@@ -23,8 +23,11 @@ func prepareTemporary(config *connector.Config) (remove func() error, err error)
 	}
 	unlock, _ := tryLockDir(dir) // If locks do not work here, removeAbandonedDirs removes nothing.
 	config.NATS.Embedded.StoreDir = dir
-	if l := config.Listeners.Admin; needsGeneratedToken(l) || len(l.Tokens) > 0 || !l.Roles.IsEmpty() {
+	if l := config.Listeners.Admin; needsGeneratedToken(config) || len(l.Tokens) > 0 || config.RequiresLogin() {
 		config.AdminToken = connector.Secret(auth.NewAdminToken())
+	}
+	if config.RequiresLogin() { // Tests kill their brokers, which must leave no file in the home directory.
+		config.AdminTokenDirs = auth.AdminTokenDirs(func(string) string { return "" })
 	}
 	return func() error {
 		defer unlock()

@@ -9,6 +9,8 @@ import (
 	"unicode"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // maxPasswordBytes is the length of the longest password that bcrypt can hash.
@@ -61,6 +63,8 @@ func NewEntry(name, password string, roles []string) (Entry, error) {
 		return Entry{}, err
 	case password == "":
 		return Entry{}, errors.New("the password is empty")
+	case config.Secret(password).HasPlaceholder():
+		return Entry{}, errors.New("the password contains a placeholder such as ${NAME}, which was not expanded; give the real password")
 	case len(password) > maxPasswordBytes:
 		return Entry{}, fmt.Errorf("the password is longer than %d bytes", maxPasswordBytes)
 	case strings.ContainsFunc(password, unicode.IsControl):

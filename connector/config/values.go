@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -105,6 +106,14 @@ var (
 
 // Reveal returns the unredacted value.
 func (s Secret) Reveal() string { return string(s) }
+
+// placeholderPattern matches ${NAME} with any modifier, the $(NAME) of Kubernetes, and the {{ NAME }} of a template. A
+// real password can start with "$", so $NAME matches only as a whole field that is named like a secret.
+var placeholderPattern = regexp.MustCompile(`\$\{[A-Za-z_][^}]*\}|\$\([A-Za-z_]\w*\)|\{\{.+\}\}|(^|:)\$[A-Z0-9]*(_|PASS|SECRET|TOKEN|KEY)[A-Z0-9_]*($|[:@])`)
+
+// HasPlaceholder reports whether s contains a reference to a variable, such as ${NAME}, that no tool has expanded.
+// natstomp refuses such a secret, because it is not secret.
+func (s Secret) HasPlaceholder() bool { return placeholderPattern.MatchString(string(s)) }
 
 // String returns "***", or "" when s is empty.
 func (s Secret) String() string {

@@ -49,6 +49,7 @@ type ValidationInput struct {
 // starts.
 func Validate(c ValidationInput) error {
 	v := &validator{}
+	v.checkSecrets(c)
 	v.checkListeners(c)
 	v.checkAuth(c.Auth)
 	v.checkCookie(c)

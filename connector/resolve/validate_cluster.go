@@ -10,9 +10,6 @@ import (
 // maxNodeNameBytes is the maximum length of cluster.name.
 const maxNodeNameBytes = 64
 
-// exampleClusterToken is the default in docker-compose.yml.
-const exampleClusterToken = "insecure-example-token"
-
 // checkCluster checks the cluster section. It returns the endpoint of cluster.listen, and true if that is valid.
 func (v *validator) checkCluster(c ValidationInput) (endpoint, bool) {
 	cluster := c.Cluster
@@ -46,7 +43,7 @@ func (v *validator) checkCluster(c ValidationInput) (endpoint, bool) {
 	case !ok:
 	case e.port == 0:
 		v.addQuotedError(e.path, cluster.Listen, "must have a fixed port", "the usual port is 6222")
-	case cluster.Token == exampleClusterToken && c.requiresLogin():
+	case cluster.Token == exampleToken && c.requiresLogin():
 		v.addError("cluster.token", "", "is the public example token, with which anyone could bypass the login", hint)
 	case cluster.Token != "" || hasTLS:
 	case !e.isLoopback():

@@ -11,11 +11,15 @@ import (
 
 func (v *validator) checkNATS(c ValidationInput) {
 	n := c.NATS
-	urlHasCredentials := v.checkNATSURLs(n.URL)
+	urlHasCredentials := v.checkIsNoPlaceholder("nats.url", n.URL) && v.checkNATSURLs(n.URL)
 	if strings.ContainsFunc(n.Context, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
 		v.addQuotedError("nats.context", n.Context, "is not a valid context name", "list the contexts with 'nats context ls'")
 	}
 	v.checkNATSCredentials(n, urlHasCredentials)
+	if n.Token == exampleToken && c.requiresLogin() {
+		v.addError("nats.token", "", "is the public example token, with which anyone could bypass the login",
+			`give NATS and natstomp a random token, for example from "openssl rand -hex 32"`)
+	}
 	if n.TLS.CertFile != "" || n.TLS.KeyFile != "" {
 		v.checkTLSFiles("nats.tls", true, n.TLS.CertFile, n.TLS.KeyFile)
 	}
@@ -99,6 +103,10 @@ func (v *validator) checkEmbeddedNATS(n config.NATS) {
 	e := n.Embedded
 	if !n.External() {
 		v.checkRequired("nats.embedded.store_dir", e.StoreDir, "use the path of the data directory")
+	}
+	if strings.HasPrefix(e.StoreDir, "~") {
+		v.addQuotedError("nats.embedded.store_dir", e.StoreDir, "starts with ~, which only a shell expands",
+			"write the full path; for a directory that is named so, write ./"+e.StoreDir)
 	}
 	v.checkOneOf("nats.embedded.durability", e.Durability, config.DurabilityFsync, config.DurabilityOS, config.DurabilityMemory)
 	userNameOf := func(nameAndPassword string) string {

@@ -76,7 +76,7 @@ func (n *node) expectQueue(queue string, bodies ...string) {
 // callAdminAPI sends a request that must succeed, and decodes the response into result.
 func (n *node) callAdminAPI(method, path string, result any) {
 	n.t.Helper()
-	callAdminAPI(n.t, n.ListenerAddr("admin"), method, path, "", result)
+	callAdminAPI(n.t, n.AdminAddrWithToken(), method, path, "", result)
 }
 
 func callAdminAPI(t *testing.T, addr, method, path, body string, result any) {

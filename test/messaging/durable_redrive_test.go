@@ -185,7 +185,7 @@ func TestRedriveAfterOtherMoves(t *testing.T) {
 		inspector.SendWithReceipt("DISCONNECT")
 		d.expectRedrive("failed", 1, 0)
 		worker.ExpectIdle()
-		callAdminAPI(t, d.nodes[0].ListenerAddr("admin"), "POST", "queues/failed/move", `{"to": "dlq.parked"}`, new(any))
+		callAdminAPI(t, d.nodes[0].AdminAddrWithToken(), "POST", "queues/failed/move", `{"to": "dlq.parked"}`, new(any))
 		d.expectRedrive("dlq.parked", 1, 0)
 		worker.ExpectMessage("dead")
 	})

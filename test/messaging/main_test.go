@@ -80,6 +80,11 @@ func deploy(t *testing.T, kind deploymentKind, configure ...func(*connector.Conf
 	return d
 }
 
+// natsToken is the token of the external NATS servers, which need one if STOMP clients log in.
+const natsToken = "secret"
+
+func natsURL(srv *server.Server) string { return "nats://" + natsToken + "@" + natstest.Address(srv) }
+
 // startNATS starts one NATS server or a cluster of them, and returns their URLs.
 func (d *deployment) startNATS(count int) (urls []string) {
 	var routes []*url.URL
@@ -89,14 +94,14 @@ func (d *deployment) startNATS(count int) (urls []string) {
 	}
 	for i, port := range ports {
 		opts := &server.Options{
-			ServerName: fmt.Sprint("n", i), Host: "127.0.0.1", Port: server.RANDOM_PORT,
+			ServerName: fmt.Sprint("n", i), Host: "127.0.0.1", Port: server.RANDOM_PORT, Authorization: natsToken,
 			JetStream: true, JetStreamMaxStore: 1 << 40, StoreDir: natstest.StoreDir(d.T),
 		}
 		if count > 1 {
 			opts.Cluster, opts.Routes = server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: port}, routes
 		}
 		srv := natstest.Start(d.T, opts.Clone())
-		d.servers, d.serverOptions, urls = append(d.servers, srv), append(d.serverOptions, opts), append(urls, srv.ClientURL())
+		d.servers, d.serverOptions, urls = append(d.servers, srv), append(d.serverOptions, opts), append(urls, natsURL(srv))
 	}
 	if count > 1 {
 		_, js := natstest.Connect(d.T, urls[0])

@@ -164,7 +164,7 @@ func TestOfflineQueueCounts(t *testing.T) {
 	}
 	offline := slices.IndexFunc(d.servers, func(srv *server.Server) bool { return srv.Name() == s.CachedInfo().Cluster.Leader })
 	d.servers[offline].Shutdown()
-	conn, _ := natstest.Connect(t, d.servers[(offline+1)%len(d.servers)].ClientURL())
+	conn, _ := natstest.Connect(t, natsURL(d.servers[(offline+1)%len(d.servers)]))
 	requests, err := conn.SubscribeSync("$JS.API.STREAM.LIST")
 	// When the third measurement begins, two have ended. The first can fail during an election.
 	for count := 0; count < 3 && err == nil; {

@@ -210,7 +210,7 @@ func (srv *server) collectServerOutputs() map[string]string {
 	srv.t.Helper()
 	outputs := map[string]string{"log": srv.Log.String()}
 	for _, path := range []string{"/metrics", "/livez", "/readyz", "/startupz", "/api/stomp/connections", "/api/v1/connections", "/api/v1/refusals", "/stomp", "/", "/debug/vars"} {
-		outputs[path] = rig.HTTPGet(srv.t, "http://"+srv.ListenerAddr("admin")+path)
+		outputs[path] = rig.HTTPGet(srv.t, "http://"+srv.AdminAddrWithToken()+path)
 	}
 	return outputs
 }

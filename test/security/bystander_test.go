@@ -77,7 +77,7 @@ func TestBystander(t *testing.T) {
 	}
 	external := func(tb testing.TB, args ...string) []*testserver.Server {
 		tier.Long(tb)
-		url := testserver.StartNATS(tb, "nats", "").URL()
+		url := strings.Replace(testserver.StartNATS(tb, "nats", "authorization { token: secret }").URL(), "://", "://secret@", 1)
 		startEchoService(tb, url)
 		args = append(args, "--nats-url", url)
 		return []*testserver.Server{testserver.Start(tb, args...), testserver.Start(tb, args...)}

@@ -82,21 +82,23 @@ var doorSettings = map[string]struct {
 	"mqtt with no_auth_user":    {natsFile: natsUsers + "mqtt { listen: '<mqtt>', no_auth_user: ann }"},
 	"mqtt over websocket": {natsFile: natsMQTT + natsWebSocket +
 		"authorization { users: [{user: ann, password: secret, allowed_connection_types: [MQTT_WS]}] }, no_auth_user: ann"},
-	"websocket":                   {natsFile: natsWebSocket},
-	"monitoring":                  {natsFile: natsUsers + "http: '<other>'"},
-	"profiling":                   {settings: withDirectPort, natsFile: natsUsers + "prof_port: -1"},
-	"leaf nodes":                  {natsFile: "leafnodes { listen: '<other>' }"},
-	"leaf nodes in included file": {natsFile: "include leaf.conf"},
-	"leaf nodes as variable":      {natsFile: natsUsers + "Leaf { listen: '<other>' }, X: $Leaf, X: name, server_name: $X"},
-	"admin token":                 {settings: "NATSTOMP_LISTENERS_ADMIN_TOKENS=ann:<hash>:read", mustStart: true},
-	"admin CA":                    {settings: withAdminCA + "<serverCA>", mustStart: true},
-	"admin with client CA":        {settings: withGatewayCA + withAdminCA + "<bothCAs>"},
-	"cluster":                     {settings: withCluster},
-	"cluster with token":          {withCluster + withClusterToken + withDirectPort, natsUsers + natsMQTT, true},
-	"cluster with example token":  {settings: withCluster + " NATSTOMP_CLUSTER_TOKEN=insecure-example-token"},
-	"cluster CA":                  {settings: withClusterCA + "<serverCA>", mustStart: true},
-	"cluster with client CA":      {settings: withClientCA + withClusterCA + "<bothCAs>"},
-	"cluster with CA and token":   {settings: withClientCA + withClusterCA + "<bothCAs>" + withClusterToken, mustStart: true},
+	"websocket":                       {natsFile: natsWebSocket},
+	"monitoring":                      {natsFile: natsUsers + "http: '<other>'"},
+	"profiling":                       {settings: withDirectPort, natsFile: natsUsers + "prof_port: -1"},
+	"leaf nodes":                      {natsFile: "leafnodes { listen: '<other>' }"},
+	"leaf nodes in included file":     {natsFile: "include leaf.conf"},
+	"leaf nodes as variable":          {natsFile: natsUsers + "Leaf { listen: '<other>' }, X: $Leaf, X: name, server_name: $X"},
+	"admin token":                     {settings: "NATSTOMP_LISTENERS_ADMIN_TOKENS=ann:<hash>:read", mustStart: true},
+	"admin CA":                        {settings: withAdminCA + "<serverCA>", mustStart: true},
+	"admin with client CA":            {settings: withGatewayCA + withAdminCA + "<bothCAs>"},
+	"cluster":                         {settings: withCluster},
+	"cluster with token":              {withCluster + withClusterToken + withDirectPort, natsUsers + natsMQTT, true},
+	"cluster with example token":      {settings: withCluster + " NATSTOMP_CLUSTER_TOKEN=insecure-example-token"},
+	"cluster CA":                      {settings: withClusterCA + "<serverCA>", mustStart: true},
+	"cluster with client CA":          {settings: withClientCA + withClusterCA + "<bothCAs>"},
+	"direct with placeholder":         {settings: withDirectPort + " NATSTOMP_NATS_EMBEDDED_USERS=ann:${PASSWORD}"},
+	"direct with placeholder in file": {settings: withDirectPort, natsFile: `authorization { users: [{user: ann, password: "${PASSWORD}"}] }`},
+	"cluster with CA and token":       {settings: withClientCA + withClusterCA + "<bothCAs>" + withClusterToken, mustStart: true},
 }
 
 // TestDoors checks that no configuration with logins lets a stranger in. Many of the combinations are dangerous. The
@@ -141,14 +143,7 @@ func TestDoorsAreOpenWithoutLogins(t *testing.T) {
 func tryDoors(t *testing.T, settings, natsFile string, mustStart bool) map[string]bool {
 	dir, clientCA := natstest.StoreDir(t), rig.NewIssuer()
 	placeholders, kindByAddress := newDoorPlaceholders(t, clientCA)
-	args, env := []string{"--nats-embedded-store-dir", dir}, []string{}
-	for word := range strings.FieldsSeq(onlyAdminListener + " " + settings) {
-		if word = placeholders.Replace(word); strings.HasPrefix(word, "NATSTOMP_") {
-			env = append(env, word)
-		} else {
-			args = append(args, word)
-		}
-	}
+	args, env := splitSettings(placeholders, "--nats-embedded-store-dir "+dir+" "+onlyAdminListener+" "+settings)
 	if natsFile != "" {
 		path := rig.WriteFile(t, "nats.conf", placeholders.Replace(natsFile))
 		rig.ReplaceFile(t, filepath.Join(filepath.Dir(path), "leaf.conf"), placeholders.Replace("leafnodes { listen: '<other>' }"))
@@ -180,6 +175,19 @@ func tryDoors(t *testing.T, settings, natsFile string, mustStart bool) map[strin
 		t.Error("found no socket")
 	}
 	return s.isOpenByDoor
+}
+
+// splitSettings fills in the placeholders of settings, and separates the flags from the environment variables.
+func splitSettings(placeholders *strings.Replacer, settings string) (args, env []string) {
+	env = []string{}
+	for word := range strings.FieldsSeq(settings) {
+		if word = placeholders.Replace(word); strings.HasPrefix(word, "NATSTOMP_") {
+			env = append(env, word)
+		} else {
+			args = append(args, word)
+		}
+	}
+	return args, env
 }
 
 // newDoorPlaceholders creates the files and chooses the addresses that the settings name.

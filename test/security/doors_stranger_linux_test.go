@@ -30,7 +30,7 @@ var (
 		"CONNECT\n\n\x00", "CONNECT\nlogin:ann\n\n\x00",
 	}}
 	natsAttempts = loginAttempts{"PONG", "Authorization Violation", []string{
-		"CONNECT {}\r\nPING\r\n", `CONNECT {"user":"ann"}` + "\r\nPING\r\n",
+		"CONNECT {}\r\nPING\r\n", `CONNECT {"user":"ann"}` + "\r\nPING\r\n", `CONNECT {"user":"ann","pass":"${PASSWORD}"}` + "\r\nPING\r\n",
 	}}
 	routeAttempts = loginAttempts{"PONG", "Authorization Violation", []string{
 		`CONNECT {"name":"n","cluster":"natstomp","user":"natstomp","pass":"insecure-example-token"}` + "\r\nPING\r\n",
@@ -108,11 +108,10 @@ func (s stranger) logIn(door string, attempts loginAttempts, dial func() net.Con
 	}
 }
 
-// tryAdminListener sends requests as if through a proxy, because local callers may have access.
+// tryAdminListener sends the requests of a program on the same machine.
 func (s stranger) tryAdminListener(url string) {
 	for _, path := range []string{"/api/v1/config", "/api/v1/connections", "/metrics/per-object"} {
 		request, _ := http.NewRequest(http.MethodGet, url+path, nil)
-		request.Header.Set("X-Forwarded-For", "192.0.2.1")
 		response, err := s.httpClient(s.clientCert).Do(request)
 		if err != nil && strings.HasPrefix(url, "https") { // The listener has refused the certificate.
 			response, err = s.httpClient().Do(request)

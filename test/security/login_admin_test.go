@@ -50,7 +50,7 @@ func TestAdminRejectsBrowserAttacks(t *testing.T) {
 	if status, text := sendRequest(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
 		t.Errorf("a probe: got %d %s", status, text)
 	}
-	if status, text := sendRequest(http.MethodDelete, disconnectPath, address); status != http.StatusOK {
+	if status, text := sendRequest(http.MethodDelete, disconnectPath, address, "Authorization", "Bearer "+srv.AdminToken().Reveal()); status != http.StatusOK {
 		t.Errorf("an operator: got %d %s", status, text)
 	}
 	c.ExpectError("disconnected by an operator")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
@@ -21,6 +22,9 @@ import (
 // limit is the number of queues, and of durable subscriptions, that the servers of these tests allow. With the default
 // of limits.user_share, one user may have perUser of them.
 const limit, perUser = 4, 3
+
+// natsToken is the token of the external NATS servers.
+const natsToken = "secret"
 
 // node is a server whose Login hook accepts every client under the name in its login header.
 type node struct {
@@ -46,7 +50,7 @@ func startNode(t *testing.T, configure func(*connector.Config)) node {
 // startNodes starts two nodes on one external NATS server.
 func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
 	t.Helper()
-	return startNodesOn(t, "1", natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true}))
+	return startNodesOn(t, "1", natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, Authorization: natsToken, JetStream: true}))
 }
 
 // startCluster starts three nodes, each on its own server of a NATS cluster.
@@ -57,7 +61,7 @@ func startCluster(t *testing.T) []node {
 	var servers []*natsserver.Server
 	for _, port := range ports {
 		servers = append(servers, natstest.Start(t, &natsserver.Options{
-			ServerName: fmt.Sprint("n", port), Host: "127.0.0.1", Port: -1, JetStream: true, Routes: routes,
+			ServerName: fmt.Sprint("n", port), Host: "127.0.0.1", Port: -1, Authorization: natsToken, JetStream: true, Routes: routes,
 			Cluster: natsserver.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: port},
 		}))
 	}
@@ -76,11 +80,12 @@ func startNodesOn(t *testing.T, replicas string, servers ...*natsserver.Server) 
 		nodes[i] = startNode(t, func(cfg *connector.Config) {
 			cfg.NATS = connector.DefaultConfig().NATS
 			cfg.NATS.URL, cfg.NATS.Replicas = servers[i%len(servers)].ClientURL(), replicas
+			cfg.NATS.Token = natsToken
 			cfg.Queues.MaxBytes, cfg.Store.MaxBytes = 8<<20, 8<<20
 		})
 		poll.Until(t, nodes[i].Ready)
 	}
-	_, js := natstest.Connect(t, servers[0].ClientURL())
+	_, js := natstest.Connect(t, servers[0].ClientURL(), nats.Token(natsToken))
 	return nodes, js
 }
 

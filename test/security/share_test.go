@@ -85,7 +85,7 @@ func TestUserAtShareEvictsOwnIdleQueue(t *testing.T) {
 // TestShareCountsOtherNodes checks the queues that a node has discovered, and existing durable subscriptions.
 func TestShareCountsOtherNodes(t *testing.T) {
 	t.Parallel()
-	server := natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true})
+	server := natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, Authorization: natsToken, JetStream: true})
 	first, _ := startNodesOn(t, "1", server)
 	first[0].fillShare("eve")
 	for i := range perUser {

@@ -4,7 +4,7 @@ info:
   version: v1
   description: >-
     The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens), a STOMP login
-    (listeners.admin.roles) or a client certificate. If the node has no roles and no admin token, configured or
+    (listeners.admin.roles) or a client certificate. If the node has neither logins nor an admin token, configured or
     generated, local clients need no credentials. A team member sees and does only what the policy allows over STOMP,
     and gets the status 403 from the endpoints for administrators;
     https://natstomp.github.io/natstomp/reference/admin-api/ has the rules.

@@ -115,8 +115,28 @@ func (e *envParser) parseVariable(name, text string) (string, any) {
 		e.addError(s, k.path, quoteValue(text, k.isSecret), err.Error(), "")
 		return "", nil
 	}
+	if isProtection(k.path) && isEmptyValue(value) && !isEmptyValue(e.valuesByPath[k.path]) {
+		e.addError(s, k.path, "", "is empty, which would remove the value that the configuration file sets",
+			"give the variable a value or unset it; to do without the setting, remove it from the file")
+		return "", nil
+	}
 	return k.path, value
 }
+
+// isProtection reports whether a setting keeps someone out, or records who got in. An empty variable must not remove
+// such a setting, because Compose and shells turn a missing variable into an empty one.
+func isProtection(path string) bool {
+	switch path {
+	case "auth.jwt.audience", "auth.jwt.issuer", "auth.jwt.roles_claim", "auth.ldap.user_filter", "auth.ldap.group_base",
+		"authz.policy", "authz.model", "listeners.admin.tokens", "listeners.ws.origins", "cluster.token",
+		"nats.embedded.users", "nats.embedded.config_file", "log.audit":
+		return true
+	}
+	return strings.HasSuffix(path, "ca_file") || strings.HasSuffix(path, ".cert_file")
+}
+
+// isEmptyValue reports whether value, which is a string, a list or nil, has no content.
+func isEmptyValue(value any) bool { return value == nil || reflect.ValueOf(value).Len() == 0 }
 
 func (e *envParser) suggestVariable(name string) string {
 	if k, ok := e.keysByVariable[strings.TrimSuffix(name, "_FILE")]; ok {

@@ -14,8 +14,8 @@ const help = () =>
       "div",
       {},
       h("b", {}, "The generated token."),
-      " If no token is configured, natstomp generates one and prints a sign-in link when it starts. ",
-      "To see the token again, run this command on the node's machine or in its container:",
+      " If no token is configured, natstomp generates one when it starts. ",
+      "To see it, run this command on the node's machine or in its container:",
       h("pre", {}, "natstomp admin-token --show-generated"),
     ),
     h(

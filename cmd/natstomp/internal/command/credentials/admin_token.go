@@ -143,6 +143,6 @@ func findGeneratedToken(storeDir, serviceDir string) (auth.AdminToken, error) {
 		}
 		paths = append(paths, auth.StoredAdminTokenPath(dir))
 	}
-	return "", fmt.Errorf("no readable token in %s; %sa node generates one only if other machines can reach its admin listener",
+	return "", fmt.Errorf("no readable token in %s; %sa node generates one only if clients must log in or other machines can reach its admin listener",
 		strings.Join(paths, " or "), hint)
 }

@@ -206,17 +206,14 @@ func (s *Server) admitHTTPClient(nc net.Conn, handshake *http.Request) {
 
 // allowedOrigins returns the web pages that may connect to a listener.
 func (s *Server) allowedOrigins() listen.Origins {
-	origins := listen.Origins{List: s.cfg.Listeners.WS.Origins}
-	switch {
-	case s.cfg.Auth.JWT.Cookie != "" || s.cfg.Hooks.Login != nil:
+	// A page that must supply a password or a token itself can do no more than any other client.
+	origins := listen.Origins{List: s.cfg.Listeners.WS.Origins, Default: listen.AnyOrigin}
+	hasHook := s.cfg.Hooks.Login != nil
+	if s.cfg.Auth.JWT.Cookie != "" || hasHook {
 		// A browser sends cookies no matter which page connects, and a Login hook may rely on them too.
 		origins.Default = listen.SameOrigin
-	case s.cfg.Auth.Mode == "none" || s.cfg.Auth.DefaultUser != "":
-		origins.Default = listen.SameHost
-	default:
-		// The page itself must supply a password or a token, so it can do no more than any other client.
-		origins.Default = listen.AnyOrigin
 	}
+	origins.NeedsNoLogin = !hasHook && (s.cfg.Auth.Mode == "none" || s.cfg.Auth.DefaultUser != "")
 	return origins
 }
 

@@ -60,8 +60,8 @@ type TLSListener struct {
 }
 
 // AdminListener configures the HTTP listener for operators. Every caller can read the health probes and the metrics,
-// and needs a token, a login or a client certificate for all other endpoints. Without tokens and roles, requests from
-// the local machine have full access without credentials, unless the host application has a Login hook.
+// and needs a token, a login or a client certificate for all other endpoints. If clients need no login and there is no
+// token, requests from the local machine have full access without credentials.
 type AdminListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
@@ -72,8 +72,8 @@ type AdminListener struct {
 	// Tokens are the admin tokens, which give access to the admin listener. Each entry has the form
 	// name:bcrypt-hash:role and contains the hash of one token. The role is "read" (view only) or "operate" (full
 	// access). Once a token is configured, callers on the same machine need credentials too. "natstomp admin-token"
-	// creates an entry. If the list is empty and other machines can reach the listener, "natstomp serve" generates a
-	// token and prints it. Default none.
+	// creates an entry. If the list is empty, "natstomp serve" generates a token if clients must log in or other
+	// machines can reach the listener. Default none.
 	Tokens []string `yaml:"tokens" secret:"true"`
 	// Roles lets people sign in with the logins of STOMP clients.
 	Roles AdminRoles `yaml:"roles"`
@@ -122,11 +122,11 @@ type WSListener struct {
 	SockJS string `yaml:"sockjs"`
 	// Origins are the browser origins that may connect, such as https://example.org, or * for any origin. If the list
 	// is empty, the rule depends on how clients log in. If auth.mode is not "none", any web page can connect. If
-	// it is "none", or if auth.default_user is set, only pages from the listener's own host can connect, from any port.
-	// If logins can use a cookie, a client certificate, an "Authorization" header or a Login hook, the page's host and
-	// port must match the request's "Host" header. In the last two cases, a listener on a loopback address instead
-	// accepts the pages that were loaded from localhost or a loopback address. Clients that send no "Origin" header can
-	// always connect. The setting also applies to listeners.wss.
+	// it is "none", or if auth.default_user is set, only pages from the listener's own IP address or from localhost can
+	// connect, from any port. If logins can use a cookie, a client certificate, an "Authorization" header or a Login
+	// hook, the page's host and port must match the request's "Host" header. In the last two cases, a listener on a
+	// loopback address instead accepts the pages that were loaded from localhost or a loopback address. Clients that
+	// send no "Origin" header can always connect. The setting also applies to listeners.wss.
 	Origins []string `yaml:"origins"`
 	// MaxFrame is the maximum size of an outgoing WebSocket frame. natstomp splits a larger message into several
 	// WebSocket frames. Set this limit for client libraries that accept only small frames, such as Netty (64 KiB). 0

@@ -26,6 +26,11 @@ func TestDefaultOrigins(t *testing.T) {
 		c.Auth.DefaultUser = "alice"
 	}
 	jwtInCookie := func(c *connector.Config) { enableJWT(t, c) }
+	defaultUserAndCookie := func(c *connector.Config) {
+		jwtInCookie(c)
+		defaultUser(c)
+		c.Auth.Mode = "users,jwt"
+	}
 	jwt := func(c *connector.Config) {
 		enableJWT(t, c)
 		c.Auth.JWT.Cookie = ""
@@ -39,27 +44,28 @@ func TestDefaultOrigins(t *testing.T) {
 		}
 	}
 	for name, tt := range map[string]struct {
-		configure                  func(*connector.Config)
-		allowsOtherPort, allowsAny bool
+		configure            func(*connector.Config)
+		allowsOwn, allowsAny bool
 	}{
-		"none":             {none, true, false},
-		"users":            {users, true, true},
-		"default user":     {defaultUser, true, false},
-		"jwt":              {jwt, true, true},
-		"jwt in a cookie":  {jwtInCookie, false, false},
-		"none with a hook": {withHook(none), false, false},
-		"jwt with a hook":  {withHook(jwt), false, false},
+		"none":                    {none, false, false},
+		"users":                   {users, true, true},
+		"default user":            {defaultUser, false, false},
+		"default user and cookie": {defaultUserAndCookie, false, false},
+		"jwt":                     {jwt, true, true},
+		"jwt in a cookie":         {jwtInCookie, true, false},
+		"none with a hook":        {withHook(none), true, false},
+		"jwt with a hook":         {withHook(jwt), true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			site := startPublicSite(t, rig.Start(t, tt.configure))
 			cert := rig.Authority().ClientCert(t, "spiffe://example/alice", time.Now().Add(time.Hour))
 			for origin, isAllowed := range map[string]bool{
-				"https://example.com": true, "https://example.com:3000": tt.allowsOtherPort,
+				"https://example.com": tt.allowsOwn, "https://example.com:3000": tt.allowsAny,
 				"https://evil.example": tt.allowsAny, "null": tt.allowsAny,
 			} {
 				checkOrigin(t, site, http.Header{"Origin": {origin}}, isAllowed)
-				isSameOrigin := origin == "https://example.com"
+				isSameOrigin := origin == "https://example.com" && tt.allowsOwn
 				checkOrigin(t, site, http.Header{"Origin": {origin}, "Authorization": {"Bearer from-a-proxy"}}, isSameOrigin)
 				checkOrigin(t, site, http.Header{"Origin": {origin}}, isSameOrigin, cert)
 			}

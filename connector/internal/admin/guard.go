@@ -49,7 +49,7 @@ const (
 	msgCrossSite           = "cross-origin requests are not allowed to make changes"
 	msgUntrustedOrigin     = "this page is not allowed to make changes, because its host name is not in listeners.admin.hostnames"
 	msgNoCredentials       = "remote access requires an admin token or a client certificate (see listeners.admin.tokens)"
-	msgTokenRequired       = "this node requires an admin token (printed at startup, or from listeners.admin.tokens); " +
+	msgTokenRequired       = "this node requires an admin token (see natstomp admin-token --show-generated, or listeners.admin.tokens); " +
 		"pass one with --admin-token-file or $NATSTOMP_ADMIN_TOKEN, " +
 		"or run the command on the node's machine as the user that runs the node"
 	msgLoginRequired = "this node requires a login or a token: pass --admin-user and --admin-password-file, or --admin-token-file"
@@ -250,12 +250,9 @@ func (g AccessGuard) isTrustedHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
-	host = strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
-	if _, err := netip.ParseAddr(host); err == nil {
-		return true
-	}
-	isHost := func(name string) bool { return name != "" && host == strings.ToLower(name) }
-	return host == "localhost" || strings.HasSuffix(host, ".localhost") || isHost(g.ListenerHost) || slices.ContainsFunc(g.Hostnames, isHost)
+	host = strings.TrimSuffix(strings.Trim(host, "[]"), ".")
+	isHost := func(name string) bool { return name != "" && strings.EqualFold(host, name) }
+	return listen.IsSafeFromRebinding(host) || isHost(g.ListenerHost) || slices.ContainsFunc(g.Hostnames, isHost)
 }
 
 // isLoopback reports whether an ip:port address is a loopback address.

@@ -3,6 +3,7 @@ package listen
 import (
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ type Origins struct {
 	List []string
 	// Default is the rule that applies if List is empty.
 	Default OriginRule
+	// NeedsNoLogin means that a page can log in without credentials. If List is empty, SameAddress then applies too.
+	NeedsNoLogin bool
 }
 
 // OriginRule is a rule for a listener that has no list of origins.
@@ -24,8 +27,9 @@ const (
 	// accepts pages from localhost or a loopback address. This refuses an attacker's DNS name that resolves to a
 	// loopback address (DNS rebinding).
 	SameOrigin OriginRule = iota
-	// SameHost is like SameOrigin, but ignores the ports and treats all loopback names as one host.
-	SameHost
+	// SameAddress is like SameOrigin, but ignores the ports, treats all loopback names as one host, and refuses every
+	// host that is not safe from DNS rebinding.
+	SameAddress
 	// AnyOrigin accepts every page.
 	AnyOrigin
 )
@@ -33,7 +37,7 @@ const (
 // IsAllowed reports whether the browser page that sent r may connect. A request without an Origin header does not come
 // from a browser and is allowed.
 //
-// If r has a client certificate or an Authorization header, SameOrigin takes the place of o.Default. A browser or a
+// If r has a client certificate or an Authorization header, SameOrigin applies as well. A browser or a
 // proxy adds these credentials no matter which page made the request, so a foreign page could act as the user.
 func (o Origins) IsAllowed(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
@@ -45,10 +49,13 @@ func (o Origins) IsAllowed(r *http.Request) bool {
 			return strings.EqualFold(strings.TrimSuffix(listed, "/"), origin)
 		})
 	}
-	rule := o.Default
-	if r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		rule = SameOrigin
-	}
+	hasCredentials := r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+	return o.Default.allows(r, origin) &&
+		(!hasCredentials || SameOrigin.allows(r, origin)) &&
+		(!o.NeedsNoLogin || SameAddress.allows(r, origin))
+}
+
+func (rule OriginRule) allows(r *http.Request, origin string) bool {
 	if rule == AnyOrigin {
 		return true
 	}
@@ -61,12 +68,19 @@ func (o Origins) IsAllowed(r *http.Request) bool {
 	if localAddr != nil && isLoopback(hostOf(localAddr.String())) {
 		return isLoopback(u.Hostname())
 	}
-	if rule == SameHost {
+	if rule == SameAddress {
 		// A request for localhost arrives at another address if the port is forwarded, as it is for a container.
 		host := (&url.URL{Host: r.Host}).Hostname()
-		return strings.EqualFold(u.Hostname(), host) || isLoopback(u.Hostname()) && isLoopback(host)
+		return IsSafeFromRebinding(host) && strings.EqualFold(u.Hostname(), host) || isLoopback(u.Hostname()) && isLoopback(host)
 	}
 	return strings.EqualFold(u.Host, r.Host)
+}
+
+// IsSafeFromRebinding reports whether host is an IP address, localhost or a name below it (RFC 6761, 6.3). The owner of
+// any other name can serve a page under it, and then point the name at this machine.
+func IsSafeFromRebinding(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil || strings.HasSuffix("."+strings.ToLower(host), ".localhost")
 }
 
 func hostOf(address string) string {

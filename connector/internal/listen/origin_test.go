@@ -54,7 +54,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-func TestSameHostIgnoresThePort(t *testing.T) {
+func TestSameAddress(t *testing.T) {
 	t.Parallel()
 	loopbackAddr, publicAddr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
 	for _, tt := range []struct {
@@ -63,8 +63,13 @@ func TestSameHostIgnoresThePort(t *testing.T) {
 		host, origin string
 		wantAllowed  bool
 	}{
-		{"other port", publicAddr, "stomp.example.org:15674", "http://Stomp.example.org:3000", true},
-		{"default port", publicAddr, "stomp.example.org:15674", "https://stomp.example.org", true},
+		{"other port", publicAddr, "192.0.2.1:15674", "http://192.0.2.1:3000", true},
+		{"default port", publicAddr, "192.0.2.1:15674", "https://192.0.2.1", true},
+		{"name below localhost", publicAddr, "app.localhost", "http://App.localhost:3000", true},
+		{"name pointed at the listener", publicAddr, "evil.example:15674", "http://evil.example:15674", false},
+		{"name that only looks local", publicAddr, "evillocalhost", "http://evillocalhost", false},
+		{"name that starts with an address", publicAddr, "127.0.0.1.evil.example", "http://127.0.0.1.evil.example", false},
+		{"page from another address", publicAddr, "192.0.2.1:15674", "http://203.0.113.5:15674", false},
 		{"IPv6 without a port", publicAddr, "[2001:db8::1]", "http://[2001:db8::1]:3000", true},
 		{"forwarded port", publicAddr, "127.0.0.1:15674", "http://localhost:3000", true},
 		{"foreign page, forwarded port", publicAddr, "localhost:15674", "http://evil.example:15674", false},
@@ -76,8 +81,12 @@ func TestSameHostIgnoresThePort(t *testing.T) {
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, tt.localAddr), http.MethodGet, "/stomp", nil)
 		r.Host = tt.host
 		r.Header.Set("Origin", tt.origin)
-		if got := (listen.Origins{Default: listen.SameHost}).IsAllowed(r); got != tt.wantAllowed {
+		if got := (listen.Origins{Default: listen.AnyOrigin, NeedsNoLogin: true}).IsAllowed(r); got != tt.wantAllowed {
 			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
+		}
+		r.SetBasicAuth("any", "thing") // A page can add this header to a request to its own origin.
+		if !tt.wantAllowed && (listen.Origins{Default: listen.AnyOrigin, NeedsNoLogin: true}).IsAllowed(r) {
+			t.Errorf("%s: an Authorization header lets the page in", tt.name)
 		}
 	}
 }

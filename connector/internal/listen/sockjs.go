@@ -76,7 +76,7 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		return RefusePath(w, r)
 	}
 	if !s.checkOrigin(w, r) {
-		return refuseOrigin(w)
+		return refuseOrigin(w, r)
 	}
 	if !checkMethod(w, r, endpoint) {
 		return handshakeError(r, fmt.Errorf("method %s is not allowed", r.Method))

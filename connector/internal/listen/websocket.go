@@ -15,7 +15,7 @@ var errUnavailable = errors.New("server is not running")
 // On error, Upgrade has already written the HTTP response.
 func Upgrade(w http.ResponseWriter, r *http.Request, origins Origins, opts stompws.Options) (net.Conn, error) {
 	if !origins.IsAllowed(r) {
-		return nil, refuseOrigin(w)
+		return nil, refuseOrigin(w, r)
 	}
 	return upgrade(w, r, opts)
 }
@@ -41,9 +41,10 @@ func handshakeError(r *http.Request, err error) error {
 }
 
 // refuseOrigin responds with 403 and returns an error for the log.
-func refuseOrigin(w http.ResponseWriter) error {
-	http.Error(w, "origin not allowed: see listeners.ws.origins", http.StatusForbidden)
-	return errors.New("origin not allowed")
+func refuseOrigin(w http.ResponseWriter, r *http.Request) error {
+	const reason = "origin not allowed: to let this page connect, add its origin to listeners.ws.origins"
+	http.Error(w, reason, http.StatusForbidden)
+	return fmt.Errorf("%s (got %.100q)", reason, r.Header.Get("Origin"))
 }
 
 // upgrade is Upgrade without the origin check.

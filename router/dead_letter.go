@@ -69,6 +69,12 @@ func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, ori
 		}
 	}
 	host, name := CutHost(channel)
+	queue, err := r.ParseQueueName(host.Channel(DeadLetterPrefix + validQueueName(name)))
+	return queue, source.Prefix() + strings.ReplaceAll(channel, ".", "/"), err == nil
+}
+
+// validQueueName shortens name to the limits of a queue's name, and replaces its invalid characters.
+func validQueueName(name string) string {
 	name = strings.TrimRight(strings.ToValidUTF8(name[:min(len(name), maxDestinationLength)], ""), ". ")
 	tokens := strings.Split(invalidCharacterReplacer.Replace(name), ".")
 	tokens = tokens[:min(len(tokens), maxChannelTokens)]
@@ -77,8 +83,7 @@ func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, ori
 			tokens[i] = "_"
 		}
 	}
-	queue, err := r.ParseQueueName(host.Channel(DeadLetterPrefix + strings.Join(tokens, ".")))
-	return queue, source.Prefix() + strings.ReplaceAll(channel, ".", "/"), err == nil
+	return strings.Join(tokens, ".")
 }
 
 // ParseOrigin returns the pattern and the channel of an origin that DeadLetterQueue has returned. The other fields of

@@ -409,13 +409,13 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 
 func newFilter(o *Options) (*filter, error) {
 	s, err := selector.Parse(o.Selector)
-	if s == nil {
+	if err != nil || s == nil && o.Hidden.IsEmpty() {
 		return &filter{}, err
 	}
-	f := &filter{key: fmt.Sprintf("%q %q", o.User, o.Selector), user: o.User}
+	f := &filter{key: fmt.Sprintf("%q %q %v", o.User, o.Selector, o.Hidden), user: o.User}
 	f.header, f.value = s.Equality()
-	f.match = func(m *content) bool { return s.Match(m.headers) }
-	return f, err
+	f.match = func(m *content) bool { return !message.IsHidden(m.Header, o.Hidden) && s.Match(m.headers) }
+	return f, nil
 }
 
 func (d *dispatcher) status() Status {

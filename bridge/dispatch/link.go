@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -28,10 +30,11 @@ const (
 
 // Options says which messages a consumer wants. The fields mean the same as in message.DeliveryOptions.
 type Options struct {
-	Selector    string `json:"selector,omitempty"`
-	Priority    int    `json:"priority,omitempty"`
-	IsExclusive bool   `json:"exclusive,omitempty"`
-	MaxPriority int    `json:"max_priority,omitempty"`
+	Selector    string                   `json:"selector,omitempty"`
+	Priority    int                      `json:"priority,omitempty"`
+	IsExclusive bool                     `json:"exclusive,omitempty"`
+	MaxPriority int                      `json:"max_priority,omitempty"`
+	Hidden      router.HiddenDeadLetters `json:"hidden,omitzero"`
 	// User is charged with the time that the selector takes.
 	User string `json:"user,omitempty"`
 }

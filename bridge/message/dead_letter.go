@@ -136,6 +136,11 @@ func copyHeaders(dst, src nats.Header, names ...string) {
 // DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
 
+// IsHidden reports whether a message with the headers h is one of the given dead letters.
+func IsHidden(h nats.Header, hidden router.HiddenDeadLetters) bool {
+	return !hidden.IsEmpty() && hidden.Hides(firstSource(h))
+}
+
 func firstSource(h nats.Header) string {
 	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
 }

@@ -28,6 +28,8 @@ type DeliveryOptions struct {
 	Destination string
 	// Selector filters the messages. If it is nil, all messages match.
 	Selector *selector.Selector
+	// Hidden filters the messages of a dead-letter queue. They stay in the queue for other readers.
+	Hidden router.HiddenDeadLetters
 	// ConsumerPriority orders the consumers of a queue. A consumer receives messages only while those with a higher
 	// value have no room.
 	ConsumerPriority int

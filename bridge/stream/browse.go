@@ -249,6 +249,9 @@ func (r *Browser) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	if !r.DeliveryOptions.ShowPastDeadline && message.IsPastDeadline(m.Header) || message.IsForOtherConsumer(m.Header, r.Consumer) {
 		return true
 	}
+	if message.IsHidden(m.Header, r.DeliveryOptions.Hidden) {
+		return true
+	}
 	if due := message.DueTimeMillis(m.Header); due > now {
 		meta.DueAtMillis = due
 	}

@@ -27,7 +27,7 @@ type dispatchState struct {
 // RequiresDispatcher reports whether only a dispatched queue can serve a subscription with these options.
 func (o *SubscribeOptions) RequiresDispatcher() bool {
 	d := &o.DeliveryOptions
-	return o.IsDispatched || d.Selector != nil || d.IsExclusive || d.ConsumerPriority != 0 || d.MaxPriority > 0
+	return o.IsDispatched || d.Selector != nil || !d.Hidden.IsEmpty() || d.IsExclusive || d.ConsumerPriority != 0 || d.MaxPriority > 0
 }
 
 // addMember registers the subscription with package dispatch, and switches the queue over if that is needed.
@@ -109,6 +109,7 @@ func (s *Subscription) openLink() {
 	opts, link := &s.DeliveryOptions, s.member.NewLink()
 	link.Options = dispatch.Options{
 		Selector: s.selector, Priority: opts.ConsumerPriority, IsExclusive: opts.IsExclusive, MaxPriority: opts.MaxPriority, User: opts.Account.User(),
+		Hidden: opts.Hidden,
 	}
 	link.Inbox, link.Verify = s.messages, s.verifyConsumerAsync
 	link.Held = func() []uint64 { return streamSequences(s.checkUnacked(time.Now())) }

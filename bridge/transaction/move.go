@@ -45,6 +45,8 @@ type Selection struct {
 	DropsSender bool
 	// CanWrite, if not nil, limits the queues and topics to which Redrive returns dead letters.
 	CanWrite func(router.Route) bool
+	// Hidden holds the dead letters that Move skips.
+	Hidden router.HiddenDeadLetters
 }
 
 // MoveResult is the outcome of a call to Move or Redrive. It is valid after an error too.
@@ -78,7 +80,7 @@ type MoveResult struct {
 // make room counts as full.
 func (l *Log) Move(ctx context.Context, channel string, target router.Route, selection Selection) (MoveResult, error) {
 	return l.moveFrom(ctx, selection, &moveSource{
-		channel: channel, movesAnyMessage: true,
+		channel: channel, movesAnyMessage: selection.Hidden.IsEmpty(),
 		destinationOf: func(h nats.Header) (bridge.Send, bool) {
 			send := bridge.Send{Route: target, Options: bridge.SendOptions{Owner: selection.Owner}}
 			if origin, ok := l.originOf(h); ok && origin.Channel == target.Channel {
@@ -86,7 +88,7 @@ func (l *Log) Move(ctx context.Context, channel string, target router.Route, sel
 			} else if send.StoredHeaders = message.MoveHeaders(h); selection.DropsSender {
 				message.DropSender(send.StoredHeaders)
 			}
-			return send, true
+			return send, !message.IsHidden(h, selection.Hidden)
 		},
 	})
 }

@@ -120,6 +120,12 @@ func ForUser(route router.Route, userName string) (router.Route, error) {
 	return route.ForUser(userName)
 }
 
+// HiddenDeadLetters returns the dead letters that the policy hides from a reader of route, because they belong to a
+// topic that the reader may not read. permissions is nil if the client may do everything.
+func HiddenDeadLetters(permissions *authz.Session, route router.Route) router.HiddenDeadLetters {
+	return route.HideDeadLetters(func(topic router.Route) bool { return IsAllowed(permissions, authz.Read, &topic) })
+}
+
 // IsAllowed reports whether the policy allows the action. permissions is nil if the client may do everything. /reply,
 // /temp-queue and /temp-topic need no permission.
 func IsAllowed(permissions *authz.Session, action authz.Action, route *router.Route) bool {

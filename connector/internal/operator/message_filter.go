@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
 
@@ -32,6 +33,9 @@ type messageFilter struct {
 	selector *selector.Selector
 	text     []byte
 	id       stream.MessageID // zero unless text is a message ID
+	// hidden is set for frames that no browser has filtered. They show the sender's spelling of a topic, so the filter
+	// goes by the type of the destination alone.
+	hidden router.HiddenDeadLetters
 
 	input   bytes.Buffer
 	decoder *frame.Decoder
@@ -53,7 +57,9 @@ func newMessageFilter(f admin.MessageFilter) (*messageFilter, error) {
 }
 
 // isEmpty reports whether all messages match.
-func (f *messageFilter) isEmpty() bool { return f.selector == nil && len(f.text) == 0 }
+func (f *messageFilter) isEmpty() bool {
+	return f.selector == nil && len(f.text) == 0 && f.hidden.IsEmpty()
+}
 
 // load makes a frame tail the current message, to which the other methods apply.
 func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
@@ -65,6 +71,9 @@ func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
 
 // matches reports whether the current message matches. The arguments make up its ID, which the text may name.
 func (f *messageFilter) matches(channel string, sequence uint64, storedAtMillis int64) bool {
+	if !f.hidden.IsEmpty() && f.hidden.HidesPattern(router.ParseOrigin(f.frame.Get("original-destination")).Pattern) {
+		return false
+	}
 	hasID := sequence == f.id.Sequence && f.id == stream.NewMessageID(channel, sequence, storedAtMillis)
 	hasText := hasID || bytes.Contains(f.frame.Body, f.text) || slices.ContainsFunc(f.frame.Headers, func(h frame.Header) bool {
 		return bytes.Contains(h.Value, f.text) && isSearched(string(h.Name), f.text)

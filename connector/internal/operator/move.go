@@ -78,6 +78,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.Mov
 		}
 		// As with a SEND, a new queue counts against the user's share, and the user cannot pose as another sender.
 		selection.Owner, selection.DropsSender = share.OwnerForLogin(p.user, true), o.cfg.Env.VerifyUserID || o.cfg.Env.AddsUserID
+		selection.Hidden = p.hiddenDeadLetters(source)
 	}
 	moved, err := o.redoLog.Move(ctx, source.Channel, target, selection)
 	if errors.Is(err, transaction.ErrNoSource) {

@@ -18,9 +18,11 @@ import (
 
 // messageSource is a queue or a subscription whose messages can be read without consuming them.
 type messageSource struct {
-	name      string // the queue's channel, or the subscription's name
-	durableID string // set for a subscription
-	hasIDs    bool   // a move or delete request can choose its messages
+	name      string                   // the queue's channel, or the subscription's name
+	durableID string                   // set for a subscription
+	hasIDs    bool                     // a move or delete request can choose its messages
+	route     router.Route             // set for a queue
+	hidden    router.HiddenDeadLetters // the messages that browse skips
 	// isDeadLetterSource limits the source to the dead letters of the queue origin, or of any queue if that is empty.
 	isDeadLetterSource bool
 	origin             string
@@ -34,12 +36,14 @@ func (o *Operator) peekOptions(destination string) message.DeliveryOptions {
 	}
 }
 
-func (o *Operator) queueSource(route router.Route) messageSource {
-	return messageSource{name: route.Channel, hasIDs: route.Binding == nil, browse: func(firstSeq uint64, r stream.BrowseReceiver) (*stream.Browser, error) {
-		return o.bridge.Queues.Browse(queue.BrowseRequest{
-			Route: route, Start: stream.StartPosition{Sequence: firstSeq}, DeliveryOptions: o.peekOptions(queueDestination(route.Channel)), Receiver: r,
-		})
-	}}
+// queueSource returns the source for the messages of a queue that the caller may read.
+func (o *Operator) queueSource(ctx context.Context, route router.Route) messageSource {
+	opts := o.peekOptions(queueDestination(route.Channel))
+	opts.Hidden = permissionsOf(ctx).hiddenDeadLetters(route)
+	browse := func(firstSeq uint64, r stream.BrowseReceiver) (*stream.Browser, error) {
+		return o.bridge.Queues.Browse(queue.BrowseRequest{Route: route, Start: stream.StartPosition{Sequence: firstSeq}, DeliveryOptions: opts, Receiver: r})
+	}
+	return messageSource{name: route.Channel, route: route, hasIDs: route.Binding == nil, hidden: opts.Hidden, browse: browse}
 }
 
 func (o *Operator) durableSource(s *storedtopic.Durable) messageSource {
@@ -63,7 +67,7 @@ func (o *Operator) openQueue(ctx context.Context, name string) (_ messageSource,
 	if err == nil && route.Binding == nil && !route.IsSessionQueue {
 		err = mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
-	return o.queueSource(route), route.IsSessionQueue, err
+	return o.queueSource(ctx, route), route.IsSessionQueue, err
 }
 
 // PeekMessages implements admin.Server.
@@ -97,7 +101,7 @@ func (o *Operator) PeekDeadLetters(ctx context.Context, name string, q admin.Mes
 	if p := permissionsOf(ctx); slices.ContainsFunc(channels, func(channel string) bool { return !p.canReadQueue(channel) }) {
 		return adminapi.MessageList{}, forbiddenError("access denied, no permission to read the dead-letter queues of %q", name)
 	}
-	sources := o.queueSources(channels)
+	sources := o.queueSources(ctx, channels)
 	for i := range sources {
 		sources[i].isDeadLetterSource, sources[i].origin = true, origin
 	}
@@ -109,11 +113,11 @@ func (o *Operator) PeekDeadLetters(ctx context.Context, name string, q admin.Mes
 }
 
 // queueSources returns the sources for the queues with the given channels.
-func (o *Operator) queueSources(channels []string) (sources []messageSource) {
+func (o *Operator) queueSources(ctx context.Context, channels []string) (sources []messageSource) {
 	for _, channel := range channels {
 		// Parsing fails for a queue whose name has since become that of a virtual topic's queue.
 		if route, err := o.cfg.Env.Router.ParseQueueName(channel); err == nil {
-			sources = append(sources, o.queueSource(route))
+			sources = append(sources, o.queueSource(ctx, route))
 		}
 	}
 	return sources
@@ -142,7 +146,7 @@ func (o *Operator) SearchQueues(ctx context.Context, q admin.MessageQuery) (admi
 			channels = append(channels, state.Channel)
 		}
 	}
-	sources := o.queueSources(channels)
+	sources := o.queueSources(ctx, channels)
 	for i := range durables.Subscriptions {
 		if s := &durables.Subscriptions[i]; s.IsVirtualQueue && s.Backlog > 0 && p.canSeeDurable(s) && q.Host.Matches(router.HostOf(s.Name).Name()) {
 			sources = append(sources, o.durableSource(s))

@@ -57,6 +57,11 @@ func (p permissions) canReadQueue(channel string) bool {
 	return p.canRead(router.Route{Pattern: router.Queues, Channel: channel})
 }
 
+// hiddenDeadLetters returns the messages of a queue that the caller may not read, although it may read the queue.
+func (p permissions) hiddenDeadLetters(route router.Route) router.HiddenDeadLetters {
+	return access.HiddenDeadLetters(p.session, route)
+}
+
 // checkQueue returns an error unless the caller may perform the action on a queue, whether or not it exists.
 func (p permissions) checkQueue(action authz.Action, channel string) error {
 	if access.IsAllowed(p.session, action, &router.Route{Pattern: router.Queues, Channel: channel}) {

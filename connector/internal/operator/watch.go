@@ -60,6 +60,9 @@ func (o *Operator) WatchQueue(ctx context.Context, name string, filter admin.Mes
 		if err = cmp.Or(p.checkQueue(authz.Read, w.source.name), err); err != nil { // The policy can change at any time.
 			return err
 		}
+		if p.hiddenDeadLetters(w.source.route).HidesMoreThan(w.request.Hidden) {
+			return forbiddenError("access denied, no permission to read the topic whose dead letters %q receives", name)
+		}
 		for i := range events {
 			p.redactEvent(&events[i])
 		}
@@ -88,12 +91,12 @@ func (o *Operator) newWatcher(ctx context.Context, name string, filter admin.Mes
 	}
 	source.hasIDs = source.hasIDs && !isSessionQueue // Its deliveries lack the storage time, which is part of an ID.
 	page := newPageReader(w.filter, maxStoredPerPoll, watchReadTimeout)
-	if w.filter.isEmpty() {
+	if w.filter.isEmpty() && source.hidden.IsEmpty() {
 		page.maxMessages = 0
 	}
 	cursor, err := page.read(ctx, &source, pageCursor{})
 	w.source, w.nextSeq, w.streamCreatedAt = source, cursor.LastSeq+1, page.streamCreatedAt
-	w.request = watchRequest{ID: rand.Text(), Queue: source.name, Filter: filter, Matches: page.sequences}
+	w.request = watchRequest{ID: rand.Text(), Queue: source.name, Filter: filter, Hidden: source.hidden, Matches: page.sequences}
 	return w, err
 }
 

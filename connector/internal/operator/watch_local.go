@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
 )
 
 // This file is the part of a watch that runs on every node. The node buffers its events, and filters them when the
@@ -25,6 +26,7 @@ const (
 type watchRequest struct {
 	ID, Queue string
 	Filter    admin.MessageFilter
+	Hidden    router.HiddenDeadLetters `json:",omitzero"`
 	// Matches holds the sequences of matching messages that may have been delivered before the watch began.
 	Matches []uint64 `json:",omitempty"`
 	IsEnd   bool     `json:",omitempty"`
@@ -93,6 +95,7 @@ func (o *Operator) openLocalWatch(r *watchRequest) (w *localWatch, isNew bool) {
 	if err != nil {
 		return nil, false
 	}
+	filter.hidden = r.Hidden
 	w = &localWatch{buffer: o.bridge.Queues.Watches.Open(r.Queue), filter: filter, matches: map[uint64]bool{}}
 	for _, sequence := range r.Matches {
 		w.matches[sequence] = true

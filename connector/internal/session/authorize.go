@@ -58,13 +58,14 @@ func (c *Conn) auditSessionID() string {
 }
 
 // reauthorize checks that the current policy still allows subscription s. If s ends in a wildcard (a.>) and also reads
-// the parent channel (a), the policy must allow the parent too. The queues that a wildcard has matched are
-// subscriptions of their own, so the wildcard itself needs no permission.
+// the parent channel (a), the policy must allow the parent too. The same goes for the topics whose dead letters s
+// reads. The queues that a wildcard has matched are subscriptions of their own, so the wildcard needs no permission.
 func (c *Conn) reauthorize(s *subscription) error {
 	if s.route.IsQueueWildcard() {
 		return nil
 	}
-	if c.identity.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.identity.isAllowed(authz.Read, s.parentTopicRoute)) {
+	mayReadParent := s.parentTopicRoute == nil || c.identity.isAllowed(authz.Read, s.parentTopicRoute)
+	if c.identity.isAllowed(authz.Read, &s.route) && mayReadParent && !c.identity.hiddenDeadLetters(s.route).HidesMoreThan(s.hidden) {
 		return nil
 	}
 	return c.deny(authz.Read, &s.route, []byte(s.rawDestination))

@@ -101,6 +101,11 @@ func (i *identity) isAllowed(action authz.Action, route *router.Route) bool {
 	return access.IsAllowed(i.permissions.Load(), action, route)
 }
 
+// hiddenDeadLetters returns the messages of route that the policy hides from the client.
+func (i *identity) hiddenDeadLetters(route router.Route) router.HiddenDeadLetters {
+	return access.HiddenDeadLetters(i.permissions.Load(), route)
+}
+
 // matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
 // also matches the parent channel "a", if the client is allowed to read "a".
 func (i *identity) matchesUserChannel(route *router.Route, channel string) bool {

@@ -187,6 +187,7 @@ func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Rout
 		s, consumer.stored, consumer.consumer = &consumer.subscription, &consumer.storedSubscription, consumer
 	}
 	s.conn, s.key, s.index, s.route = c, key, c.subs.takeIndex(), route
+	s.hidden = c.identity.hiddenDeadLetters(route)
 	if c.nats != nil {
 		s.nats = c.nats.newSub
 	}

@@ -61,6 +61,7 @@ type subscription struct {
 	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise
 	// nil.
 	parentTopicRoute *router.Route
+	hidden           router.HiddenDeadLetters // the messages of a dead-letter queue that the client may not read
 
 	// These fields record how the subscription counts against the limits. Only the reader goroutine uses them.
 	memoryUsage           memlimit.Usage
@@ -100,8 +101,8 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	return message.DeliveryOptions{
 		Version: s.conn.encoding, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
-		UseRabbitMQNames: s.conn.usesRabbitMQNames(),
-		Omissions:        s.conn.env.Logs.Compatibility, OmittedPrefix: s.omittedPrefix,
+		UseRabbitMQNames: s.conn.usesRabbitMQNames(), Hidden: s.hidden,
+		Omissions: s.conn.env.Logs.Compatibility, OmittedPrefix: s.omittedPrefix,
 	}
 }
 

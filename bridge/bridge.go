@@ -97,9 +97,10 @@ type Bridge struct {
 	Warnings *warning.Set
 
 	cfg                Config
-	hasRecoveredQueues bool          // set by Start and read by Stop
-	expiredOnSendCount atomic.Uint64 // messages that had already expired when they were sent
-	missingStreamCount atomic.Uint64 // streams that were missing from the store at startup
+	hasRecoveredQueues bool                   // set by Start and read by Stop
+	expiredOnSendCount atomic.Uint64          // messages that had already expired when they were sent
+	missingStreamCount atomic.Uint64          // streams that were missing from the store at startup
+	defaultHostName    atomic.Pointer[string] // nil until the stored name has been read
 }
 
 // New returns a Bridge. Call Start before using it.

@@ -68,6 +68,9 @@ func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
 			return Summary{}, err
 		}
 	}
+	if c.DefaultHost, err = n.cfg.Bridge.DefaultHostName(); err != nil {
+		return Summary{}, err
+	}
 	entry, err := createEntry(c.zip, manifestName)
 	if err == nil {
 		err = json.NewEncoder(entry).Encode(c.manifest)

@@ -73,6 +73,9 @@ func describeContent(kind streamKind, state *jetstream.StreamState) string {
 
 // checkConflicts returns an error if the restore would delete data without permission.
 func (r *restoration) checkConflicts(ctx context.Context) error {
+	if err := r.checkDefaultHost(); err != nil {
+		return err
+	}
 	var (
 		mu        sync.Mutex
 		conflicts []string // guarded by mu

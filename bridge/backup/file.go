@@ -38,6 +38,8 @@ type manifest struct {
 	// LastRedoSequence is where the redo stream ended when the backup began. Later deduplication IDs are not restored,
 	// because the messages of their transactions may be missing.
 	LastRedoSequence uint64 `json:"last_redo_sequence"`
+	// DefaultHost is the stored name of the default virtual host, if it has one.
+	DefaultHost string `json:"default_host,omitempty"`
 }
 
 // savedStream is one stream in a backup.

@@ -124,6 +124,7 @@ func (n *Node) runPause(ctx context.Context, p *pause) {
 // reloadStreams replaces what this node remembers about the streams that a restore has replaced or deleted, and syncs
 // the store.
 func (n *Node) reloadStreams(ctx context.Context) error {
+	n.cfg.Bridge.ForgetDefaultHostName()
 	err := stream.TryInParallel(ctx, maxParallelRequests, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
 		if st.EnsureExists == nil {
 			return nil

@@ -96,6 +96,9 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 		err = r.activateStreams(ctx)
 	}
 	if err == nil {
+		err = r.restoreDefaultHost()
+	}
+	if err == nil {
 		return nil
 	}
 	undoErr := stream.TryInParallel(r.streams.Lifetime(), maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {

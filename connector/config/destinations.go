@@ -10,8 +10,10 @@ type Destinations struct {
 	// values are those of destinations.bare_names. Default events.
 	DefaultPattern string `yaml:"default_pattern"`
 	// Hosts are the names of the virtual hosts. Each has its own destinations, and the host header of CONNECT selects
-	// one. Any other value selects the default host, or is an error if headers.dialect is rabbitmq. Settings, policies
-	// and operators write the host in front of a name, as in /queue/@shop.orders. Default empty.
+	// one. Any other value selects the default host, but it is an error if it starts with a slash or headers.dialect is
+	// rabbitmq. In that dialect and with an empty list, the first name that a client uses is stored as the default
+	// host's, and any other is an error. The dialect activemq refuses no name. Settings, policies and operators
+	// write the host in front of a name, as in /queue/@shop.orders. Default empty.
 	Hosts []string `yaml:"hosts"`
 	// Subjects are the NATS subject prefixes of the destination types.
 	Subjects Subjects `yaml:"subjects"`

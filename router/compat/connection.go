@@ -3,9 +3,8 @@ package compat
 // AnotherHost applies to a client that may expect its own virtual host.
 var AnotherHost = &Rule{
 	Name: "host", Brokers: RabbitMQ, Scope: Connect, Handling: Warned, Example: "staging",
-	Condition: "the value is not in `destinations.hosts`; if that list is empty, only a value that differs from the first one " +
-		"that the node received, where the profile `activemq` ignores all values, " +
-		"and the default profile ignores `/`, `localhost` and values with a dot or a colon",
+	Condition: "the value is not in `destinations.hosts`, and is not refused; if that list is empty, only in the default profile, " +
+		"for a value that differs from the first one that the node received, and is neither `/` nor `localhost` and has no dot or colon",
 	Text: "the client is in the default host, and shares its destinations with other clients; " +
 		"to keep it apart, add its virtual host to `destinations.hosts`, " +
 		"but note that its queues and durable subscriptions stay in the default host with their messages",

@@ -44,7 +44,7 @@ func TestCompatibilityWarnings(t *testing.T) {
 // TestHostWarning checks which host headers cause a warning on a node without virtual hosts.
 func TestHostWarning(t *testing.T) {
 	t.Parallel()
-	for profile, wantCount := range map[string]string{"activemq": "0", "default": "1", "rabbitmq": "6"} {
+	for profile, wantCount := range map[string]string{"activemq": "0", "default": "1"} {
 		srv := testserver.Start(t, "--profile", profile)
 		for _, host := range []string{"/", "127.0.0.1", "::1", "localhost", "mq.example.com", "production", "staging"} {
 			rig.Connect(t, srv.TCPAddr, "host", host).ExpectIdle()

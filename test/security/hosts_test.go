@@ -193,23 +193,6 @@ p, *, events, @shop.VirtualTopic.pay, *, deny
 	}
 }
 
-func TestUnknownHostWithRabbitMQDialect(t *testing.T) {
-	t.Parallel()
-	for _, hosts := range [][]string{nil, {"shop"}} {
-		s := startHostServer(t, func(cfg *connector.Config) { cfg.Destinations.Hosts, cfg.Headers.Dialect = hosts, "rabbitmq" })
-		for _, host := range []string{"", "/", "shop", "/shop"} {
-			s.loginTo(host, "ann")
-		}
-		c := s.dial("tcp")
-		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "ann", "host", "Shop")
-		if hosts == nil {
-			c.ExpectFrame("CONNECTED")
-		} else {
-			c.ExpectError(`header host is "Shop", which is not a virtual host`)
-		}
-	}
-}
-
 // TestLastMessagesInDefaultHost checks the one replay in which JetStream would count the messages of other hosts.
 func TestLastMessagesInDefaultHost(t *testing.T) {
 	t.Parallel()

@@ -30,6 +30,10 @@ type Backend interface {
 	ResolveQueue(route router.Route) router.Route
 	// QueueExists implements access.QueueFinder.
 	QueueExists(route router.Route, use router.Use) (bool, error)
+	// DefaultHostName returns the stored name of the default virtual host, or "" if there is none.
+	DefaultHostName() (string, error)
+	// NameDefaultHost stores that name unless there is one, and returns the stored name.
+	NameDefaultHost(name string) (string, error)
 
 	Sending
 	Subscribing

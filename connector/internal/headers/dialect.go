@@ -2,6 +2,8 @@ package headers
 
 import (
 	"cmp"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -21,13 +23,28 @@ const (
 	RabbitMQ Dialect = "rabbitmq"
 )
 
-// RefusesUnknownHosts reports whether the broker of d refuses a CONNECT to a virtual host that does not exist.
-func (d Dialect) RefusesUnknownHosts() bool { return d == RabbitMQ }
+// NamesVirtualHost reports whether the value of a host header must be taken for a virtual host, and not for the address
+// of the broker. hasHosts says whether destinations.hosts lists any.
+func (d Dialect) NamesVirtualHost(host string, hasHosts bool) bool {
+	if d == RabbitMQ {
+		return hasHosts || !isLocalhostOrIP(host)
+	}
+	return d != ActiveMQ && hasHosts && strings.HasPrefix(host, "/")
+}
+
+// isLocalhostOrIP reports whether host is localhost or an IP address, with or without a port.
+func isLocalhostOrIP(host string) bool {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil || strings.EqualFold(host, "localhost")
+}
 
 // IgnoresHost reports whether the value of a host header says nothing about the virtual host that a client expects.
-// ActiveMQ has no virtual hosts. Without a dialect, that is true of "/" and of anything that looks like an address.
+// ActiveMQ has no virtual hosts. Otherwise that is true of "/" and of anything that looks like an address.
 func (d Dialect) IgnoresHost(host string) bool {
-	return d == ActiveMQ || d != RabbitMQ && (host == "/" || host == "localhost" || strings.ContainsAny(host, ".:"))
+	return d == ActiveMQ || host == "/" || host == "localhost" || strings.ContainsAny(host, ".:")
 }
 
 // checkedPrefixes lists, for each broker, how the names of the headers begin whose invalid values it refuses. It

@@ -2,6 +2,8 @@ package session
 
 import (
 	"log/slog"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/access"
@@ -11,8 +13,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// selectHost returns the virtual host that the value of a host header names, and the router for its clients. An unknown
-// name selects the default host, because many clients send the address of the broker.
+// maxDefaultHostNameLength is the limit on a stored name of the default host in bytes. It has room for a DNS name.
+const maxDefaultHostNameLength = 255
+
+// selectHost returns the virtual host that the value of a host header names, and the router for its clients.
 func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
 	host := router.HostNamed(name)
 	switch r, isKnown := c.env.routersByHost[host]; {
@@ -22,15 +26,38 @@ func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
 		return host, r, nil
 	case c.nats != nil:
 		return "", nil, clienterr.Newf("the user name starts with %q, which is not a virtual host of this server", clienterr.Sanitize(name))
-	case c.env.Router.HasHosts() && c.env.Dialect.RefusesUnknownHosts():
-		return "", nil, clienterr.Newf("header host is %q, which is not a virtual host of this server; send / for the default host",
-			clienterr.Sanitize(name))
+	case c.env.Dialect.NamesVirtualHost(name, c.env.Router.HasHosts()):
+		return "", c.env.routersByHost[""], c.checkIsDefaultHost(name)
 	}
-	return "", c.env.routersByHost[""], nil
+	return "", c.env.routersByHost[""], nil // Many clients send the address of the broker.
+}
+
+// checkIsDefaultHost returns an error unless a virtual host that is not listed is the default host. While no hosts are
+// listed, the first name that a client uses becomes that of the default host.
+func (c *Conn) checkIsDefaultHost(header string) (err error) {
+	name := strings.TrimPrefix(header, "/")
+	var stored string
+	if c.env.Router.HasHosts() || len(name) > maxDefaultHostNameLength || !utf8.ValidString(name) {
+		stored, err = c.env.Backend.DefaultHostName()
+	} else {
+		stored, err = c.env.Backend.NameDefaultHost(name)
+	}
+	if err != nil || stored == name {
+		return err
+	}
+	cause := ""
+	if stored != "" {
+		cause = ", and the default host has another name"
+	}
+	return clienterr.Newf("header host is %q, which is not a virtual host of this server%s; "+
+		"add it to destinations.hosts, or send / for the default host", clienterr.Sanitize(header), cause)
 }
 
 // mayExpectOwnHost reports whether a client that is in the default host has asked for another one.
 func (c *Conn) mayExpectOwnHost(name []byte) bool {
+	if c.env.Dialect == headers.RabbitMQ { // selectHost has refused any other host.
+		return false
+	}
 	if c.env.Router.HasHosts() {
 		return c.transport != InProcess && c.identity.host != router.HostNamed(string(name))
 	}

@@ -15,8 +15,9 @@ FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/natstomp /natstomp
 COPY --from=build /src/deploy/image.yaml /etc/natstomp/natstomp.yaml
-# The embedded NATS server stores messages in ./natstomp-data. Mount a volume at /data to persist them.
+# The embedded NATS server stores messages in ./natstomp-data. Name the volume to use it with a later container.
 COPY --from=build --chown=65532:65532 /out/data /data
+VOLUME /data
 WORKDIR /data
 USER 65532:65532
 # STOMP, STOMP over WebSocket, the NATS gateway, the web UI, and the port between the nodes if cluster.listen is set.

@@ -22,6 +22,7 @@ const (
 type composeFile struct {
 	Name              string                    `yaml:"name"`
 	SharedEnvironment map[string]string         `yaml:"x-environment"`
+	SharedToken       string                    `yaml:"x-token"`
 	SharedNode        composeService            `yaml:"x-node"`
 	Services          map[string]composeService `yaml:"services"`
 	Volumes           map[string]any            `yaml:"volumes"`
@@ -134,7 +135,7 @@ func checkPorts(t *testing.T, f composeFile, text string) {
 }
 
 // TestExternalNATSServers checks that the NATS servers of the example have the tested version, store their data in a
-// volume and accept the largest message.
+// volume, require the nodes' token and accept the largest message.
 func TestExternalNATSServers(t *testing.T) {
 	t.Parallel()
 	options, err := server.ProcessConfigFile(filepath.Join(repoRoot, "deploy/external-nats/nats.conf"))
@@ -149,6 +150,14 @@ func TestExternalNATSServers(t *testing.T) {
 	for _, name := range []string{"nats-1", "nats-2", "nats-3"} {
 		if s := f.Services[name]; s.Image != image || !slices.Contains(s.Volumes, name+":"+options.StoreDir) {
 			t.Errorf("%s: got %+v, want the image %s and a volume at %s", name, s, image, options.StoreDir)
+		}
+		if command := strings.Join(f.Services[name].Command, " "); !strings.HasSuffix(command, " --auth "+f.SharedToken) {
+			t.Errorf("%s requires no token: %s", name, command)
+		}
+	}
+	for _, name := range []string{"natstomp-1", "natstomp-2"} {
+		if token := f.Services[name].Environment["NATSTOMP_NATS_TOKEN"]; token == "" || token != f.SharedToken {
+			t.Errorf("%s has the token %q, want %q", name, token, f.SharedToken)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func TestDockerfile(t *testing.T) {
 	var clusterConfig serverConfig
 	parseYAML(t, "deploy/natstomp.yaml", &clusterConfig)
 	portByListener := clusterConfig.listenerPorts(t)
-	var baseImages, user, exposedPorts []string
+	var baseImages, user, exposedPorts, workDir, volumes []string
 	for _, words := range dockerfileInstructions(t) {
 		switch words[0] {
 		case "FROM":
@@ -111,6 +111,10 @@ func TestDockerfile(t *testing.T) {
 			t.Errorf("%v: an environment variable would override a mounted configuration file", words)
 		case "EXPOSE":
 			exposedPorts = words[1:]
+		case "WORKDIR":
+			workDir = words[1:]
+		case "VOLUME":
+			volumes = words[1:]
 		case "COPY":
 			if strings.HasPrefix(words[1], "--from=") {
 				continue
@@ -124,6 +128,9 @@ func TestDockerfile(t *testing.T) {
 	}
 	if want := []string{"golang:" + goModValue(t, "\ntoolchain go"), "scratch"}; !slices.Equal(baseImages, want) {
 		t.Errorf("stages: got %q, want %q", baseImages, want)
+	}
+	if !slices.Equal(volumes, workDir) {
+		t.Errorf("volumes: got %q, want %q, which holds the data directory", volumes, workDir)
 	}
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {
 		t.Errorf("user: got %q, want a numeric user and group other than root", user)

@@ -21,9 +21,12 @@ spec:
         - name: natstomp
           image: natstomp
           env:
-            # Optional admin tokens for all pods. Without them, each pod prints a token that only this pod accepts.
+            # Optional admin tokens for all pods. Without them, each pod generates a token that only this pod accepts.
             - name: NATSTOMP_LISTENERS_ADMIN_TOKENS
               valueFrom: {secretKeyRef: {name: natstomp-admin, key: tokens, optional: true}}
+            # The token that the NATS servers require, if any.
+            - name: NATSTOMP_NATS_TOKEN
+              valueFrom: {secretKeyRef: {name: natstomp-nats, key: token, optional: true}}
           ports:
             - {name: stomp, containerPort: 61613}
             - {name: ws, containerPort: 15674}

@@ -1,7 +1,7 @@
 # The natstomp configuration for Kubernetes with external NATS.
 
 # Any client that can reach the service may connect without authentication. You can remove this line if you set
-# auth.mode to users or jwt.
+# auth.mode to users or jwt. NATS must then require a login too; see NATSTOMP_NATS_TOKEN in deployment.yaml.
 allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}

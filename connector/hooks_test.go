@@ -333,6 +333,7 @@ func TestDroppedHook(t *testing.T) {
 		if elapsed := time.Since(start); elapsed > 0 {
 			t.Errorf("publishing took %v", elapsed)
 		}
+		synctest.Wait() // Publish returns before the messages have reached the subscription.
 		_ = c.Close()
 		time.Sleep(time.Minute)
 		if got := recorder.takeRecordedCalls(); !slices.Contains(got, "unsubscribed") {

@@ -298,7 +298,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	}
 	s.redoLog = transaction.New(transaction.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
-		ApplyTimeout: s.cfg.NATS.PublishTimeout,
+		ApplyTimeout: s.cfg.NATS.PublishTimeout, HasPolicy: s.cfg.Authz.Policy != "",
 	})
 	s.backups = s.newBackupNode()
 	s.migrator = backup.NewMigrator(s.backups)

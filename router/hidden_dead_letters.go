@@ -1,53 +1,55 @@
 package router
 
-// HiddenDeadLetters says which messages of a dead-letter queue a reader must not receive. dlq.orders is shared by the
-// queue, the topic and the stored topic named orders, and a reader may lack the permission for the topics. The zero
-// value hides nothing.
-type HiddenDeadLetters struct {
-	// Channel is the channel of the topics. It is orders for dlq.dlq.orders too, to which dead letters can move on.
-	Channel string `json:"channel"`
-	// OfTopic and OfStore hide the dead letters of /topic and of /topic-store.
-	OfTopic bool `json:"topic,omitempty"`
-	OfStore bool `json:"store,omitempty"`
-}
+import (
+	"slices"
+	"strings"
+)
 
-// HideDeadLetters returns what to hide from a reader of r who may read the topics that canRead accepts.
+// HiddenDeadLetters lists the topics whose messages a reader of a dead-letter queue must not receive. dlq.orders is
+// shared by the queue, the topic and the stored topic named orders, and a reader may lack the permission for the
+// topics. Each topic is a line, such as "/topic/orders.eu", so that values are comparable. The zero value hides
+// nothing.
+type HiddenDeadLetters string
+
+// HideDeadLetters returns what to hide from a reader of r who may read the topics that canRead accepts. The sources of
+// dlq.dlq.orders include those of dlq.orders.
 func (r Route) HideDeadLetters(canRead func(topic Route) bool) (h HiddenDeadLetters) {
-	if !r.IsDeadLetterQueue() || r.Binding != nil { // No dead letter is moved to a bound queue.
-		return h
+	if r.Pattern != Queues || r.Binding != nil { // No dead letter is moved to a bound queue.
+		return ""
 	}
-	for h.Channel = r.Channel; IsDeadLetterChannel(h.Channel); {
-		h.Channel = DeadLetterSource(h.Channel)
-		h.OfTopic = h.OfTopic || !canRead(Route{Pattern: Events, Channel: h.Channel})
-		h.OfStore = h.OfStore || !canRead(Route{Pattern: Store, Channel: h.Channel})
+	for channel := r.Channel; IsDeadLetterChannel(channel); {
+		channel = DeadLetterSource(channel)
+		for _, pattern := range [...]Pattern{Events, Store} {
+			if topic := (Route{Pattern: pattern, Channel: channel}); !canRead(topic) {
+				h += HiddenDeadLetters(topic.Prefix() + channel + "\n")
+			}
+		}
 	}
 	return h
 }
 
-// IsEmpty reports whether h hides nothing.
-func (h HiddenDeadLetters) IsEmpty() bool { return !h.OfTopic && !h.OfStore }
+// Topics returns the destinations of the hidden topics.
+func (h HiddenDeadLetters) Topics() []string {
+	return strings.FieldsFunc(string(h), func(r rune) bool { return r == '\n' })
+}
 
-// HidesPattern reports whether h hides the dead letters of the destination of type p.
+// HidesPattern reports whether h hides any topic of the type p.
 func (h HiddenDeadLetters) HidesPattern(p Pattern) bool {
-	return p == Events && h.OfTopic || p == Store && h.OfStore
+	return slices.ContainsFunc(h.Topics(), func(topic string) bool { return ParseOrigin(topic).Pattern == p })
 }
 
 // Hides reports whether h hides a dead letter that first came from origin, a result of [Router.DeadLetterQueue]. It
 // does not hide those of other topics, which a subscriber or an operator has chosen to move to the queue.
 func (h HiddenDeadLetters) Hides(origin string) bool {
 	source := ParseOrigin(origin)
-	if !h.HidesPattern(source.Pattern) {
+	if source.Pattern != Events && source.Pattern != Store {
 		return false
 	}
 	host, name := CutHost(source.Channel)
-	channel := host.Channel(validQueueName(name))
-	for IsDeadLetterChannel(channel) {
-		channel = DeadLetterSource(channel)
-	}
-	return channel == h.Channel
+	return slices.Contains(h.Topics(), source.Prefix()+host.Channel(validQueueName(name)))
 }
 
-// HidesMoreThan reports whether h hides a message that other does not hide. Both must be for the same queue.
+// HidesMoreThan reports whether h hides a topic that other does not hide.
 func (h HiddenDeadLetters) HidesMoreThan(other HiddenDeadLetters) bool {
-	return h.OfTopic && !other.OfTopic || h.OfStore && !other.OfStore
+	return slices.ContainsFunc(h.Topics(), func(topic string) bool { return !slices.Contains(other.Topics(), topic) })
 }

@@ -409,10 +409,10 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 
 func newFilter(o *Options) (*filter, error) {
 	s, err := selector.Parse(o.Selector)
-	if err != nil || s == nil && o.Hidden.IsEmpty() {
+	if err != nil || s == nil && o.Hidden == "" {
 		return &filter{}, err
 	}
-	f := &filter{key: fmt.Sprintf("%q %q %v", o.User, o.Selector, o.Hidden), user: o.User}
+	f := &filter{key: fmt.Sprintf("%q %q %q", o.User, o.Selector, o.Hidden), user: o.User}
 	f.header, f.value = s.Equality()
 	f.match = func(m *content) bool { return !message.IsHidden(m.Header, o.Hidden) && s.Match(m.headers) }
 	return f, nil

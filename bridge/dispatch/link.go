@@ -34,7 +34,7 @@ type Options struct {
 	Priority    int                      `json:"priority,omitempty"`
 	IsExclusive bool                     `json:"exclusive,omitempty"`
 	MaxPriority int                      `json:"max_priority,omitempty"`
-	Hidden      router.HiddenDeadLetters `json:"hidden,omitzero"`
+	Hidden      router.HiddenDeadLetters `json:"hidden,omitempty"`
 	// User is charged with the time that the selector takes.
 	User string `json:"user,omitempty"`
 }

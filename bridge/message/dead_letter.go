@@ -138,7 +138,7 @@ func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader)
 
 // IsHidden reports whether a message with the headers h is one of the given dead letters.
 func IsHidden(h nats.Header, hidden router.HiddenDeadLetters) bool {
-	return !hidden.IsEmpty() && hidden.Hides(firstSource(h))
+	return hidden != "" && hidden.Hides(firstSource(h))
 }
 
 func firstSource(h nats.Header) string {

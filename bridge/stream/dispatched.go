@@ -27,7 +27,7 @@ type dispatchState struct {
 // RequiresDispatcher reports whether only a dispatched queue can serve a subscription with these options.
 func (o *SubscribeOptions) RequiresDispatcher() bool {
 	d := &o.DeliveryOptions
-	return o.IsDispatched || d.Selector != nil || !d.Hidden.IsEmpty() || d.IsExclusive || d.ConsumerPriority != 0 || d.MaxPriority > 0
+	return o.IsDispatched || d.Selector != nil || d.Hidden != "" || d.IsExclusive || d.ConsumerPriority != 0 || d.MaxPriority > 0
 }
 
 // addMember registers the subscription with package dispatch, and switches the queue over if that is needed.

@@ -359,7 +359,7 @@ func (l *Log) readDeadLetter(ctx context.Context, deadLetter DeadLetter, streams
 func (l *Log) newDeadLetterSend(deadLetter DeadLetter, subject string, h nats.Header) (send bridge.Send, ok bool) {
 	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, subject)
 	send.Route, send.StoredHeaders = dlq, message.DeadLetterHeaders(h, deadLetter.Reason.String(), origin)
-	if target := l.targetOf(deadLetter); target != "" && !message.IsCircling(send.StoredHeaders) {
+	if target := l.targetOf(deadLetter); target != "" && !message.IsCircling(send.StoredHeaders) && !l.isProtected(deadLetter, h) {
 		// The target may have become a bound queue since the client chose it. Transactions cannot write to those.
 		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
 			send.Route = route
@@ -367,4 +367,10 @@ func (l *Log) newDeadLetterSend(deadLetter DeadLetter, subject string, h nats.He
 	}
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.Queues.Owner(deadLetter.SourceRoute), deadLetter.Owner)
 	return send, ok
+}
+
+// isProtected reports whether a message with the headers h is in the dead-letter queue of its topic, where a policy
+// hides it from the readers of queues. It must not follow that queue's target, where they could read it.
+func (l *Log) isProtected(deadLetter DeadLetter, h nats.Header) bool {
+	return l.cfg.HasPolicy && message.IsHidden(h, deadLetter.SourceRoute.HideDeadLetters(func(router.Route) bool { return false }))
 }

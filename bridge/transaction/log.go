@@ -44,6 +44,8 @@ type Config struct {
 	Bridge *bridge.Bridge
 	// Router parses the destinations of dead letters.
 	Router *router.Router
+	// HasPolicy keeps the dead letters of a topic in the queues that are named after it.
+	HasPolicy bool
 	// Logger receives errors and reports of recovered transactions.
 	Logger *slog.Logger
 	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the

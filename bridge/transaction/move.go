@@ -80,7 +80,7 @@ type MoveResult struct {
 // make room counts as full.
 func (l *Log) Move(ctx context.Context, channel string, target router.Route, selection Selection) (MoveResult, error) {
 	return l.moveFrom(ctx, selection, &moveSource{
-		channel: channel, movesAnyMessage: selection.Hidden.IsEmpty(),
+		channel: channel, movesAnyMessage: selection.Hidden == "",
 		destinationOf: func(h nats.Header) (bridge.Send, bool) {
 			send := bridge.Send{Route: target, Options: bridge.SendOptions{Owner: selection.Owner}}
 			if origin, ok := l.originOf(h); ok && origin.Channel == target.Channel {

@@ -200,11 +200,8 @@ func (v *evaluation) subscribe() error {
 		if parent, ok := v.parser.Router.ParentRoute(*route); ok && !route.IsQueueWildcard() && !IsAllowed(v.permissions, authz.Read, &parent) {
 			v.notef("the subscription gets no messages from %s, which the client may not read", parent.CanonicalDestination())
 		}
-		hidden := HiddenDeadLetters(v.permissions, *route)
-		for _, pattern := range []router.Pattern{router.Events, router.Store} {
-			if topic := (router.Route{Pattern: pattern, Channel: hidden.Channel}); hidden.HidesPattern(pattern) {
-				v.notef("the subscription gets no dead letters of %s, which the client may not read", topic.CanonicalDestination())
-			}
+		for _, topic := range HiddenDeadLetters(v.permissions, *route).Topics() {
+			v.notef("the subscription gets no dead letters of %s, which the client may not read", topic)
 		}
 	}
 	return nil

@@ -4,10 +4,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -64,23 +66,49 @@ func TestHiddenDeadLettersOfWildcardSubscription(t *testing.T) {
 	admin.ExpectMessage("secret")
 }
 
-// TestDeadLettersOfTopicsCannotBeDiverted checks that a client who may not read a topic cannot give its dead-letter
-// queue a target, and that a target which the subscriber has chosen follows the ordinary rules.
+// TestDeadLettersOfTopicsCannotBeDiverted checks that only the dead letters of a queue follow the target of their
+// dead-letter queue, and that a target which the topic's subscriber has chosen follows the ordinary rules.
 func TestDeadLettersOfTopicsCannotBeDiverted(t *testing.T) {
 	t.Parallel()
-	s := startPolicyServer(t, queuesOnlyPolicy, nil)
-	s.loginAs("eve").Subscribe("1", "/queue/dlq/a", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "loot")
-	s.deadLetter("/topic/a", "secret")
-	admin := s.loginAs("admin")
-	admin.Subscribe("1", "/queue/dlq/a", "ack", "client")
-	admin.SendWithReceipt("NACK", "id", admin.ExpectMessage("secret").Get("ack"), "requeue", "false")
-	s.expectBrowsed("eve", "/queue/loot")
+	s := startPolicyServer(t, queuesOnlyPolicy+"p, tom, queues, dlq.>, read, allow\np, tom, events, *, read, allow\n", func(cfg *connector.Config) {
+		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "dlq.configured", DeadLetterQueue: "configured.loot"}}
+	})
+	s.loginAs("eve").Subscribe("1", "/queue/dlq/rejected", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "rejected.loot", "selector", "false")
+	for _, name := range []string{"configured", "rejected"} {
+		s.deadLetter("/topic/"+name, "secret")
+		s.deadLetter("/queue/"+name, "open")
+		admin := s.loginAs("admin")
+		admin.Subscribe("1", "/queue/dlq/"+name, "ack", "client-individual")
+		admin.SendCommand("NACK", "id", admin.ExpectMessage("secret").Get("ack"), "requeue", "false")
+		admin.SendWithReceipt("NACK", "id", admin.ExpectMessage("open").Get("ack"), "requeue", "false")
+		eve, tom := s.loginAs("eve"), s.loginAs("tom")
+		eve.Subscribe("1", "/queue/"+name+".loot,/queue/dlq/dlq/"+name)
+		eve.ExpectMessage("open")
+		tom.Subscribe("1", "/queue/dlq/dlq/"+name)
+		tom.ExpectMessage("secret")
+		eve.ExpectIdle()
+	}
 
-	admin = s.loginAs("admin")
+	admin := s.loginAs("admin")
 	admin.Subscribe("1", "/topic/b", "ack", "client", "durable", "true", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dlq.failed")
 	admin.Publish("/topic/b", "chosen")
 	admin.SendWithReceipt("NACK", "id", admin.ExpectMessage("chosen").Get("ack"), "requeue", "false")
 	s.expectBrowsed("eve", "/queue/dlq/failed", "chosen")
+}
+
+// TestExpiredDeadLetterOfTopicIsNotDiverted gives the dead-letter queue a TTL and a target, as for a retry.
+func TestExpiredDeadLetterOfTopicIsNotDiverted(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		s := startPolicyServer(t, queuesOnlyPolicy, nil)
+		eve := s.loginAs("eve")
+		eve.PublishWithReceipt("/queue/dlq/a", "open", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "loot", "x-message-ttl", "1000")
+		s.deadLetter("/topic/a", "secret")
+		time.Sleep(time.Minute)
+		s.expectBrowsed("admin", "/queue/dlq/dlq/a", "secret")
+		s.expectBrowsed("eve", "/queue/dlq/dlq/a")
+		s.expectBrowsed("eve", "/queue/loot", "open")
+	})
 }
 
 func TestReloadRevokesDeadLettersOfTopic(t *testing.T) {

@@ -58,7 +58,7 @@ func newMessageFilter(f admin.MessageFilter) (*messageFilter, error) {
 
 // isEmpty reports whether all messages match.
 func (f *messageFilter) isEmpty() bool {
-	return f.selector == nil && len(f.text) == 0 && f.hidden.IsEmpty()
+	return f.selector == nil && len(f.text) == 0 && f.hidden == ""
 }
 
 // load makes a frame tail the current message, to which the other methods apply.
@@ -71,7 +71,7 @@ func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
 
 // matches reports whether the current message matches. The arguments make up its ID, which the text may name.
 func (f *messageFilter) matches(channel string, sequence uint64, storedAtMillis int64) bool {
-	if !f.hidden.IsEmpty() && f.hidden.HidesPattern(router.ParseOrigin(f.frame.Get("original-destination")).Pattern) {
+	if f.hidden != "" && f.hidden.HidesPattern(router.ParseOrigin(f.frame.Get("original-destination")).Pattern) {
 		return false
 	}
 	hasID := sequence == f.id.Sequence && f.id == stream.NewMessageID(channel, sequence, storedAtMillis)

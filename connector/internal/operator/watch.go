@@ -91,7 +91,7 @@ func (o *Operator) newWatcher(ctx context.Context, name string, filter admin.Mes
 	}
 	source.hasIDs = source.hasIDs && !isSessionQueue // Its deliveries lack the storage time, which is part of an ID.
 	page := newPageReader(w.filter, maxStoredPerPoll, watchReadTimeout)
-	if w.filter.isEmpty() && source.hidden.IsEmpty() {
+	if w.filter.isEmpty() && source.hidden == "" {
 		page.maxMessages = 0
 	}
 	cursor, err := page.read(ctx, &source, pageCursor{})

@@ -26,7 +26,7 @@ const (
 type watchRequest struct {
 	ID, Queue string
 	Filter    admin.MessageFilter
-	Hidden    router.HiddenDeadLetters `json:",omitzero"`
+	Hidden    router.HiddenDeadLetters `json:",omitempty"`
 	// Matches holds the sequences of matching messages that may have been delivered before the watch began.
 	Matches []uint64 `json:",omitempty"`
 	IsEnd   bool     `json:",omitempty"`

@@ -70,7 +70,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		request.Arguments = wanted
 	}
 	// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
-	if wanted.DeadLetterQueue = target; isTargetPermitted && may(authz.Read) && c.identity.hiddenDeadLetters(*route).IsEmpty() {
+	if wanted.DeadLetterQueue = target; isTargetPermitted && may(authz.Read) {
 		request.DeadLetterQueue = target
 	} else if target != "" {
 		if err := headers.RefuseExpiryWithoutTarget(f, wanted); err != nil {

@@ -32,7 +32,9 @@ func (b *Bridge) DefaultHostName() (string, error) {
 		return "", fmt.Errorf("reading the name of the default virtual host: %w", err)
 	}
 	name := s.CachedInfo().Config.Metadata[defaultHostMetadataKey]
-	b.defaultHostName.Store(&name)
+	if b.defaultHostName.Swap(&name) == nil {
+		b.cfg.Logger.Info("the default virtual host has a stored name", "name", name, "advice", "to change it, set destinations.default_host")
+	}
 	return name, nil
 }
 

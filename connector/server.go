@@ -151,6 +151,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		OverflowThresholdBytes: cfg.overflowThresholdBytes(),
+		DefaultHostName:        router.HostNamed(cfg.Destinations.DefaultHost).Name(),
 	}
 	return session.NewEnv(settings, session.Services{
 		Overflow:  s.newOverflowStore(),

@@ -230,6 +230,10 @@ func invalidDestinationCases() []invalidCase {
 		{"hosts", func(c *connector.Config) {
 			c.Destinations.Hosts = []string{"shop", "/", "/shop", "@hr", strings.Repeat("a", 65), "a\n", "any text/v1.0"}
 		}, wantErrorPaths("destinations.hosts[1]", "destinations.hosts[2]", "destinations.hosts[3]", "destinations.hosts[4]", "destinations.hosts[5]")},
+		{"listed default host", func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"shop"}
+			c.Destinations.DefaultHost = "/shop"
+		}, wantErrorPaths("destinations.default_host")},
 		{"names in unknown hosts", func(c *connector.Config) {
 			c.Destinations.Hosts = []string{"shop"}
 			c.Destinations.StoredTopics = []string{"/topic/@shop/a", "/topic/@shpo/a", "/topic/@shop/>"}

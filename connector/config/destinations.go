@@ -15,6 +15,9 @@ type Destinations struct {
 	// host's, and any other is an error. The dialect activemq refuses no name. Settings, policies and operators
 	// write the host in front of a name, as in /queue/@shop.orders. Default empty.
 	Hosts []string `yaml:"hosts"`
+	// DefaultHost is a name by which clients select the default virtual host, in addition to "/". It replaces the name
+	// that natstomp has stored or would store if headers.dialect is rabbitmq. Default empty.
+	DefaultHost string `yaml:"default_host"`
 	// Subjects are the NATS subject prefixes of the destination types.
 	Subjects Subjects `yaml:"subjects"`
 	// Bindings are the mappings from destinations to existing NATS subjects, streams and JetStream consumers. They are

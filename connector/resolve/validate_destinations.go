@@ -1,6 +1,7 @@
 package resolve
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,9 @@ func (v *validator) checkDestinations(c ValidationInput) {
 		}
 	}
 	v.router = r
+	if d.DefaultHost != "" && slices.Contains(r.Hosts(), router.HostNamed(d.DefaultHost)) {
+		v.addQuotedError("destinations.default_host", d.DefaultHost, "already selects a virtual host", "use a name that is neither / nor in destinations.hosts")
+	}
 	checkList(v, "destinations.bindings", d.Bindings, func(b config.Binding) string { return b.Destination }, v.checkBinding)
 	checkList(v, "destinations.stored_topics", d.StoredTopics, stringAsKey, func(path, pattern string) {
 		if route, ok := v.checkTopic(path, pattern); ok && (route.LeadingWildcard || route.ReachesOtherHosts() && r.HasHosts()) {

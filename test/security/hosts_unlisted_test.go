@@ -58,14 +58,16 @@ func TestUnlistedHosts(t *testing.T) {
 	}
 }
 
-// TestNameOfDefaultHostIsStored restarts a node, and then follows the advice of its ERROR.
+// TestNameOfDefaultHostIsStored restarts a node, and then follows both pieces of advice in its ERROR.
 func TestNameOfDefaultHostIsStored(t *testing.T) {
 	t.Parallel()
 	dir := natstest.StoreDir(t)
+	defaultHost := ""
 	start := func(hosts ...string) *policyServer {
 		return startHostServer(t, func(cfg *connector.Config) {
 			cfg.Headers.Dialect = "rabbitmq"
 			cfg.Destinations.Hosts = hosts
+			cfg.Destinations.DefaultHost = defaultHost
 			cfg.NATS.Embedded.StoreDir = dir
 		})
 	}
@@ -85,6 +87,15 @@ func TestNameOfDefaultHostIsStored(t *testing.T) {
 	production.ExpectMessage("order")
 	staging.ExpectIdle()
 	s.expectHostRefused("test")
+	s.Stop()
+
+	defaultHost = "live"
+	s = start()
+	s.loginTo("/live", "ann").PublishWithReceipt("/queue/b", "renamed")
+	c := s.loginTo("/", "ann")
+	c.Subscribe("1", "/queue/b")
+	c.ExpectMessage("renamed")
+	s.expectHostRefused("production")
 }
 
 // TestNodesAgreeOnNameOfDefaultHost lets the clients of two nodes use different names at the same time.

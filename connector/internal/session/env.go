@@ -49,19 +49,20 @@ func NewEnv(settings Settings, services Services) *Env {
 
 // Settings are the parts of the configuration that connections read. They never change.
 type Settings struct {
-	Limits         config.Limits
-	Queues         config.Queues
-	RPC            config.RPC
-	Transactions   config.Transactions
-	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
-	ServerHeader   string          // the value of the server header of CONNECTED
-	StoredTopics   []string        // the subjects of the setting destinations.stored_topics
-	DeclaredQueues map[string]bool // queues.declare and, if access is restricted, the shared dead-letter queues
-	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
-	IsJMS          bool            // the setting headers.jms
-	AddsUserID     bool            // headers.jmsx_user_id is set, and clients must log in
-	Dialect        headers.Dialect // the setting headers.dialect
-	CloseOnError   bool            // the setting close_on_error
+	DefaultHostName string // destinations.default_host, without a leading slash
+	Limits          config.Limits
+	Queues          config.Queues
+	RPC             config.RPC
+	Transactions    config.Transactions
+	TokenCookie     string          // the setting auth.jwt.cookie, which names the cookie that holds a token
+	ServerHeader    string          // the value of the server header of CONNECTED
+	StoredTopics    []string        // the subjects of the setting destinations.stored_topics
+	DeclaredQueues  map[string]bool // queues.declare and, if access is restricted, the shared dead-letter queues
+	VerifyUserID    bool            // headers.verify_user_id is set, and clients must log in
+	IsJMS           bool            // the setting headers.jms
+	AddsUserID      bool            // headers.jmsx_user_id is set, and clients must log in
+	Dialect         headers.Dialect // the setting headers.dialect
+	CloseOnError    bool            // the setting close_on_error
 	// OverflowThresholdBytes is the size of the outbox from which topic messages go to the overflow, if that has ample
 	// room. It is at most limits.pending_bytes.
 	OverflowThresholdBytes int

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"unicode/utf8"
@@ -18,7 +19,7 @@ const maxDefaultHostNameLength = 255
 
 // selectHost returns the virtual host that the value of a host header names, and the router for its clients.
 func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
-	host := router.HostNamed(name)
+	host := c.env.hostNamed(name)
 	switch r, isKnown := c.env.routersByHost[host]; {
 	case c.transport == InProcess: // The host application and operators name the host in each destination.
 		return "", c.env.Router, nil
@@ -32,25 +33,34 @@ func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
 	return "", c.env.routersByHost[""], nil // Many clients send the address of the broker.
 }
 
-// checkIsDefaultHost returns an error unless a virtual host that is not listed is the default host. While no hosts are
-// listed, the first name that a client uses becomes that of the default host.
-func (c *Conn) checkIsDefaultHost(header string) (err error) {
-	name := strings.TrimPrefix(header, "/")
-	var stored string
-	if c.env.Router.HasHosts() || len(name) > maxDefaultHostNameLength || !utf8.ValidString(name) {
-		stored, err = c.env.Backend.DefaultHostName()
-	} else {
-		stored, err = c.env.Backend.NameDefaultHost(name)
+// hostNamed is like router.HostNamed, but also knows destinations.default_host.
+func (env *Env) hostNamed(name string) router.Host {
+	if strings.TrimPrefix(name, "/") == env.DefaultHostName {
+		return ""
 	}
-	if err != nil || stored == name {
+	return router.HostNamed(name)
+}
+
+// checkIsDefaultHost returns an error unless a virtual host that is not listed is the default host. While no hosts are
+// configured, the first name that a client uses becomes that of the default host.
+func (c *Conn) checkIsDefaultHost(header string) (err error) {
+	name, defaultName := strings.TrimPrefix(header, "/"), c.env.DefaultHostName
+	switch {
+	case defaultName != "":
+	case c.env.Router.HasHosts() || len(name) > maxDefaultHostNameLength || !utf8.ValidString(name):
+		defaultName, err = c.env.Backend.DefaultHostName()
+	default:
+		defaultName, err = c.env.Backend.NameDefaultHost(name)
+	}
+	if err != nil || defaultName == name {
 		return err
 	}
-	cause := ""
-	if stored != "" {
-		cause = ", and the default host has another name"
+	advice := "add it to destinations.hosts, or send / for the default host"
+	if defaultName != "" {
+		advice = fmt.Sprintf("the default host is %q, so add the new name to destinations.hosts, "+
+			"or rename the default host with destinations.default_host", clienterr.Sanitize(defaultName))
 	}
-	return clienterr.Newf("header host is %q, which is not a virtual host of this server%s; "+
-		"add it to destinations.hosts, or send / for the default host", clienterr.Sanitize(header), cause)
+	return clienterr.Newf("header host is %q, which is not a virtual host of this server; %s", clienterr.Sanitize(header), advice)
 }
 
 // mayExpectOwnHost reports whether a client that is in the default host has asked for another one.
@@ -59,7 +69,7 @@ func (c *Conn) mayExpectOwnHost(name []byte) bool {
 		return false
 	}
 	if c.env.Router.HasHosts() {
-		return c.transport != InProcess && c.identity.host != router.HostNamed(string(name))
+		return c.transport != InProcess && c.identity.host != c.env.hostNamed(string(name))
 	}
 	if c.nats != nil || c.env.Dialect.IgnoresHost(string(name)) {
 		return false

@@ -97,7 +97,10 @@ func checkPortLogins(opts *server.Options, o Options) error {
 func refuseForeignPages(opts *server.Options, o Options) {
 	isOpenToPages := slices.ContainsFunc(portsWithoutLogin(opts, o), func(port embeddedPort) bool { return port.isForBrowsers })
 	if isOpenToPages && len(opts.Websocket.AllowedOrigins) == 0 {
-		opts.Websocket.AllowedOrigins = []string{"http://localhost"}
+		// No page has these origins, but some client libraries send the address that they connect to.
+		for _, site := range []string{"http://localhost", "http://127.0.0.1", "https://localhost", "https://127.0.0.1"} {
+			opts.Websocket.AllowedOrigins = append(opts.Websocket.AllowedOrigins, site+":"+strconv.Itoa(max(opts.Websocket.Port, 0)))
+		}
 		o.Logger.Info("the NATS WebSocket port has no login, so it refuses web pages; list them in its allowed_origins")
 	}
 }

@@ -122,8 +122,8 @@ type WSListener struct {
 	SockJS string `yaml:"sockjs"`
 	// Origins are the browser origins that may connect, such as https://example.org, or * for any origin. If the list
 	// is empty, the rule depends on how clients log in. If auth.mode is not "none", any web page can connect. If
-	// it is "none", or if auth.default_user is set, only pages from the listener's own IP address or from localhost can
-	// connect, from any port. If logins can use a cookie, a client certificate, an "Authorization" header or a Login
+	// it is "none", or if auth.default_user is set, a page must come from the IP address or localhost name to which it
+	// connects, on any port. If logins can use a cookie, a client certificate, an "Authorization" header or a Login
 	// hook, the page's host and port must match the request's "Host" header. In the last two cases, a listener on a
 	// loopback address instead accepts the pages that were loaded from localhost or a loopback address. Clients that
 	// send no "Origin" header can always connect. The setting also applies to listeners.wss.

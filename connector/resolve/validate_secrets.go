@@ -27,7 +27,7 @@ func (v *validator) checkIsNoPlaceholder(path string, values ...string) bool {
 		if config.Secret(value).HasPlaceholder() {
 			variable := "NATSTOMP_" + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 			v.addError(path, "", "contains a placeholder such as ${NAME}, which natstomp does not expand",
-				"put the real value into the environment variable "+variable)
+				"put the real value into the environment variable "+variable+"; if this is the real value, choose another")
 			return false
 		}
 	}

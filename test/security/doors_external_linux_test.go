@@ -110,7 +110,11 @@ func TestOpenNATSWebSocketRefusesPages(t *testing.T) {
 		rig.Start(t, func(c *connector.Config) {
 			c.NATS.Embedded.ConfigFile = rig.WriteFile(t, "nats.conf", fmt.Sprintf("websocket { listen: '%s', no_tls: true\n%s }", address, tt.settings))
 		})
-		for origin, want := range map[string]bool{"": true, "http://page.example": tt.wantPages} {
+		origins := map[string]bool{"": true, "http://page.example": tt.wantPages}
+		if tt.settings == "" {
+			origins["http://"+address] = true
+		}
+		for origin, want := range origins {
 			options := &websocket.DialOptions{HTTPClient: testnet.HTTPClient(), Host: "page.example", HTTPHeader: http.Header{"Origin": {origin}}}
 			ws, _, err := websocket.Dial(t.Context(), "ws://"+address, options)
 			if (err == nil) != want {

@@ -73,6 +73,26 @@ func TestDefaultOrigins(t *testing.T) {
 	}
 }
 
+// TestAdminHandlerRefusesForeignName checks the admin handler of a host application whose clients need no login.
+func TestAdminHandlerRefusesForeignName(t *testing.T) {
+	t.Parallel()
+	site := httptest.NewServer(rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Hostnames = []string{"ops.example"} }).Admin())
+	t.Cleanup(site.Close)
+	for address, want := range map[string]int{
+		"foreign.example/api/v1/queues": http.StatusForbidden, "ops.example/api/v1/queues": http.StatusOK, "localhost/api/v1/queues": http.StatusOK,
+		"foreign.example/readyz": http.StatusOK, "foreign.example/metrics": http.StatusOK,
+	} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.URL.Host = site.Listener.Addr().String()
+		if status, text := doRequest(t, r); status != want {
+			t.Errorf("%s: got %d %s, want %d", address, status, text, want)
+		}
+	}
+}
+
 // startPublicSite serves the WebSocket and SockJS handlers of srv. To the handlers, each request appears to be for the
 // host example.com and to have arrived at an address other than loopback.
 func startPublicSite(t *testing.T, srv *rig.Server) *httptest.Server {

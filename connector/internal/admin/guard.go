@@ -71,7 +71,7 @@ var anonymous = adminapi.Caller{ReadOnly: true}
 func (g AccessGuard) Handler(next http.Handler) http.Handler {
 	csrfProtection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || r.URL.Path == "/startupz" {
+		if isProbe(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -95,6 +95,23 @@ func (g AccessGuard) Handler(next http.Handler) http.Handler {
 			socket := listen.TicketFromContext(r.Context())
 			socket.Hold()
 			defer socket.Release()
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func isProbe(r *http.Request) bool {
+	return r.URL.Path == "/livez" || r.URL.Path == "/readyz" || r.URL.Path == "/startupz"
+}
+
+// RequireTrustedHost wraps a handler that needs no credentials. It refuses the requests that a foreign page could send
+// through DNS rebinding, except for the health probes and the metrics.
+func (g AccessGuard) RequireTrustedHost(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isFromNetwork := r.Context().Value(http.LocalAddrContextKey) != nil
+		if isFromNetwork && !isProbe(r) && r.URL.Path != "/metrics" && !g.isTrustedHost(r.Host) {
+			writeError(w, r, &StatusError{http.StatusForbidden, msgUntrustedHostHeader})
+			return
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -42,7 +42,7 @@ func handshakeError(r *http.Request, err error) error {
 
 // refuseOrigin responds with 403 and returns an error for the log.
 func refuseOrigin(w http.ResponseWriter, r *http.Request) error {
-	const reason = "origin not allowed: to let this page connect, add its origin to listeners.ws.origins"
+	const reason = "origin not allowed: to let this client connect, add its Origin header to listeners.ws.origins"
 	http.Error(w, reason, http.StatusForbidden)
 	return fmt.Errorf("%s (got %.100q)", reason, r.Header.Get("Origin"))
 }

@@ -53,7 +53,7 @@ func setGeneratedToken(config *connector.Config, isTerminal bool, log *slog.Logg
 	if absoluteDir, err := filepath.Abs(storeDir); err == nil {
 		storeDir = absoluteDir
 	}
-	token, description, err := obtainToken(config.Cluster.Token, storeDir)
+	token, description, err := obtainToken(config, storeDir)
 	config.AdminToken = connector.Secret(token)
 	if err != nil {
 		log.Warn("failed to store the generated admin token", "err", err)
@@ -68,12 +68,22 @@ func setGeneratedToken(config *connector.Config, isTerminal bool, log *slog.Logg
 }
 
 // obtainToken returns the node's generated token and describes it. An error means that the token is not in storeDir.
-func obtainToken(clusterToken, storeDir string) (token auth.AdminToken, description string, err error) {
-	if token = auth.DeriveAdminToken(clusterToken); token != "" {
+// A random token that was printed without logins ends when they are turned on.
+func obtainToken(config *connector.Config, storeDir string) (token auth.AdminToken, description string, err error) {
+	const unstored = "generated, valid until natstomp stops (for a permanent token, run natstomp admin-token)"
+	if token = auth.DeriveAdminToken(config.Cluster.Token); token != "" {
 		return token, "derived from cluster.token, valid on all nodes (to replace it, run natstomp admin-token)", token.Store(storeDir)
 	}
+	if config.RequiresLogin() {
+		if err := auth.RevokeLoggedAdminToken(storeDir); err != nil {
+			return auth.NewAdminToken(), unstored, err
+		}
+	}
 	if token, err = auth.LoadOrCreateAdminToken(storeDir); err != nil {
-		return token, "generated, valid until natstomp stops (for a permanent token, run natstomp admin-token)", err
+		return token, unstored, err
+	}
+	if !config.RequiresLogin() {
+		_ = auth.MarkAdminTokenAsLogged(storeDir) // The token must stay usable on a read-only or full disk.
 	}
 	return token, "generated, kept in " + auth.StoredAdminTokenPath(storeDir) + " (to replace it, run natstomp admin-token)", nil
 }

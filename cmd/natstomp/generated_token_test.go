@@ -52,6 +52,23 @@ func TestBannerShowsTokenOnlyToTerminal(t *testing.T) {
 	}
 }
 
+// TestLoginsRevokePrintedToken starts a node twice without logins, and then twice with logins.
+func TestLoginsRevokePrintedToken(t *testing.T) {
+	dir := t.TempDir()
+	var tokens []connector.Secret
+	for _, mode := range []string{"none", "none", "users", "users"} {
+		config := connector.DefaultConfig()
+		config.Listeners.Admin.Address = ":8161"
+		config.Auth.Mode = mode
+		config.NATS.Embedded.StoreDir = dir
+		setGeneratedToken(&config, false, slog.New(slog.DiscardHandler))
+		tokens = append(tokens, config.AdminToken)
+	}
+	if tokens[0] != tokens[1] || tokens[1] == tokens[2] || tokens[2] != tokens[3] {
+		t.Error("the token must change when logins are turned on, and only then")
+	}
+}
+
 // generateToken returns the generated token of a node with the given cluster.token and store directory.
 func generateToken(t *testing.T, clusterToken, storeDir string) string {
 	t.Helper()

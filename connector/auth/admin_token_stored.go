@@ -4,6 +4,8 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -46,6 +48,25 @@ func LoadOrCreateAdminToken(storeDir string) (AdminToken, error) {
 	}
 	t := NewAdminToken()
 	return t, t.Store(storeDir)
+}
+
+// loggedMarkerPath returns the path of the file which says that the generated token in storeDir may be in a log.
+func loggedMarkerPath(storeDir string) string { return StoredAdminTokenPath(storeDir) + ".logged" }
+
+// MarkAdminTokenAsLogged records that the generated token in storeDir may be in a log.
+func MarkAdminTokenAsLogged(storeDir string) error {
+	return os.WriteFile(loggedMarkerPath(storeDir), nil, 0o600)
+}
+
+// RevokeLoggedAdminToken deletes the generated token in storeDir if MarkAdminTokenAsLogged has marked it.
+func RevokeLoggedAdminToken(storeDir string) error {
+	if _, err := os.Stat(loggedMarkerPath(storeDir)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := os.RemoveAll(StoredAdminTokenPath(storeDir)); err != nil {
+		return err
+	}
+	return os.Remove(loggedMarkerPath(storeDir))
 }
 
 // DeriveAdminToken returns the generated token that the nodes with the given cluster.token share. The result does not

@@ -158,7 +158,7 @@ func tryDoors(t *testing.T, settings, natsFile string, mustStart bool) map[strin
 		}
 		return nil
 	}
-	server := testserver.StartWithEnv(t, dir, env, args...)
+	server := testserver.StartWithEnv(t, dir, append(env, "HOME="+t.TempDir()), args...) // Kill leaves the token file.
 	defer server.Kill()
 	s := stranger{t, clientCA.ClientCert(t, "spiffe://example.org/denied", time.Now().Add(time.Hour)), map[string]bool{}}
 	// A cluster node whose direct port is off listens on a random loopback port instead.

@@ -200,20 +200,3 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 	}
 	return err
 }
-
-// Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
-// bound queue. If it does not exist and is not a session queue, the error wraps ErrNotFound.
-func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
-	streamName := m.streamOf(route)
-	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		if route.IsSessionQueue {
-			return 0, nil // No session queue has been used yet.
-		}
-		err = ErrNotFound
-	}
-	if err != nil {
-		return 0, fmt.Errorf("purging stream %s: %w", streamName, err)
-	}
-	return purgedCount, nil
-}

@@ -159,13 +159,13 @@ func TestPurge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n, err := m.Purge(t.Context(), route); err != nil || n != 30 {
+	if n, err := m.Purge(t.Context(), route, ""); err != nil || n != 30 {
 		t.Errorf("got %d, %v, want 30 messages purged", n, err)
 	}
 	if err := js.DeleteStream(t.Context(), queue.StreamName("busy")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Purge(t.Context(), route); err == nil {
+	if _, err := m.Purge(t.Context(), route, ""); err == nil {
 		t.Error("a queue that does not exist was purged")
 	}
 }

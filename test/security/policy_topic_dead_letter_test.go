@@ -151,3 +151,22 @@ func TestConsoleHidesDeadLettersOfTopics(t *testing.T) {
 		t.Errorf("got the events %s, want none for the dead letter of the topic", events)
 	}
 }
+
+func TestTeamPurgeKeepsHiddenDeadLetters(t *testing.T) {
+	t.Parallel()
+	const dlq = "/api/v1/queues/dlq.a"
+	s := startConsoleServer(t, queuesOnlyPolicy, nil)
+	s.expectStatus(http.StatusNotFound, "ann", "POST "+dlq+"/purge", "")
+	svc := s.connect("svc")
+	rejectMessage(svc, "/queue/a", "of-queue")
+	expectTexts(t, s.expectStatus(http.StatusOK, "ann", "POST "+dlq+"/purge", ""), `"messages":1`)
+	expectTexts(t, s.expectStatus(http.StatusOK, "ann", "POST "+dlq+"/purge", ""), `"messages":0`)
+
+	svc.Publish("/queue/dlq/a", "readable")
+	svc.Subscribe("1", "/topic/a", "durable", "true", "ack", "client-individual")
+	svc.Publish("/topic/a", "secret")
+	svc.SendWithReceipt("NACK", "id", svc.ExpectMessage("secret").Get("ack"), "requeue", "false")
+	svc.Publish("/queue/dlq/a", "last")
+	expectTexts(t, s.expectStatus(http.StatusForbidden, "ann", "POST "+dlq+"/purge", ""), "ask an administrator")
+	expectTexts(t, s.expectStatus(http.StatusOK, "root", "POST "+dlq+"/purge", ""), `"messages":3`)
+}

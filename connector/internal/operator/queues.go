@@ -296,7 +296,10 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, err
 	}
 	defer o.bridge.Queues.BeginRemoval(route.Channel)()
-	n, err := o.queueMonitor.Purge(ctx, route)
+	n, err := o.queueMonitor.Purge(ctx, route, permissionsOf(ctx).hiddenDeadLetters(route))
+	if errors.Is(err, queue.ErrHasHiddenMessages) {
+		return 0, forbiddenError("%v: delete the other messages by their IDs, or ask an administrator", queue.ErrHasHiddenMessages)
+	}
 	o.countRemoved(route, n)
 	if !errors.Is(err, queue.ErrNotFound) {
 		o.auditChange(ctx, "queue.purged", err, "queue", route.Channel, "messages", n)
@@ -356,7 +359,7 @@ func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router
 	}
 	defer o.bridge.Queues.BeginRemoval(route.Channel)()
 	for range 5 {
-		n, err := o.queueMonitor.Purge(ctx, route)
+		n, err := o.queueMonitor.Purge(ctx, route, "")
 		o.countRemoved(route, n)
 		if err != nil {
 			return purgedCount, mapQueueError(name, err)

@@ -114,13 +114,10 @@ func (s *Server) logSuppressedAuthFailures(summary logging.Summary) {
 
 // Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the
 // read-only part of the admin API. The handler does not authenticate requests, so mount it where only operators can
-// reach it. If clients need no login, the API refuses a DNS name that is not in listeners.admin.hostnames.
+// reach it. The API refuses a DNS name that is not in listeners.admin.hostnames.
 func (s *Server) Admin() http.Handler {
-	handler := admin.ReadOnlyHandler(s.adminService.Handler())
-	if s.cfg.RequiresLogin() {
-		return handler
-	}
-	return admin.AccessGuard{Hostnames: s.cfg.Listeners.Admin.Hostnames}.RequireTrustedHost(handler)
+	guard := admin.AccessGuard{Hostnames: s.cfg.Listeners.Admin.Hostnames}
+	return guard.RequireTrustedHost(admin.ReadOnlyHandler(s.adminService.Handler()))
 }
 
 // newAdminService returns the implementation of the admin API for this server.

@@ -73,22 +73,30 @@ func TestDefaultOrigins(t *testing.T) {
 	}
 }
 
-// TestAdminHandlerRefusesForeignName checks the admin handler of a host application whose clients need no login.
+// TestAdminHandlerRefusesForeignName checks the admin handler of a host application. It has no credentials, whether or
+// not clients must log in.
 func TestAdminHandlerRefusesForeignName(t *testing.T) {
 	t.Parallel()
-	site := httptest.NewServer(rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Hostnames = []string{"ops.example"} }).Admin())
-	t.Cleanup(site.Close)
-	for address, want := range map[string]int{
-		"foreign.example/api/v1/queues": http.StatusForbidden, "ops.example/api/v1/queues": http.StatusOK, "localhost/api/v1/queues": http.StatusOK,
-		"foreign.example/readyz": http.StatusOK, "foreign.example/metrics": http.StatusOK,
-	} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.URL.Host = site.Listener.Addr().String()
-		if status, text := doRequest(t, r); status != want {
-			t.Errorf("%s: got %d %s, want %d", address, status, text, want)
+	for _, mode := range []string{"none", "users"} {
+		site := httptest.NewServer(rig.Start(t, func(c *connector.Config) {
+			c.Listeners.Admin.Hostnames = []string{"ops.example"}
+			if mode == "users" {
+				c.Auth.Mode, c.Auth.UsersFile = mode, rig.WriteFile(t, "users.txt", usersFileLine(t, "alice", "secret", ""))
+			}
+		}).Admin())
+		t.Cleanup(site.Close)
+		for address, want := range map[string]int{
+			"foreign.example/api/v1/queues": http.StatusForbidden, "ops.example/api/v1/queues": http.StatusOK, "localhost/api/v1/queues": http.StatusOK,
+			"foreign.example/readyz": http.StatusOK, "foreign.example/metrics": http.StatusOK,
+		} {
+			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.URL.Host = site.Listener.Addr().String()
+			if status, text := doRequest(t, r); status != want {
+				t.Errorf("%s with auth.mode %s: got %d %s, want %d", address, mode, status, text, want)
+			}
 		}
 	}
 }

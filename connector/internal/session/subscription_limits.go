@@ -50,7 +50,7 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 // its SUBSCRIBE, or nil if there is none.
 func (s *subscription) reserveMemory(f *frame.Frame, isStored bool, group string) error {
 	properties := memlimit.Subscription{
-		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
+		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination) + len(s.hidden), SelectorBytes: s.selector.Size(),
 		IsStored: isStored, Group: group,
 	}
 	if s.route.IsQueueWildcard() { // Its queueList keeps the headers.

@@ -29,11 +29,7 @@ func checkBeforeStoringToken(config connector.Config) error {
 			return err
 		}
 	}
-	s, err := connector.New(config)
-	if err != nil {
-		return err
-	}
-	return s.Check()
+	return checkServer(config)
 }
 
 // tokenBanner is what the startup banner shows of the generated token. Both fields are empty if there is no token.

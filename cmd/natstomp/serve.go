@@ -183,6 +183,11 @@ func checkStart(config connector.Config) error {
 		return err
 	}
 	defer stopTracing()
+	return checkServer(config)
+}
+
+// checkServer runs the checks of a server with the given configuration, without starting it.
+func checkServer(config connector.Config) error {
 	s, err := connector.New(config)
 	if err != nil {
 		return err

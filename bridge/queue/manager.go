@@ -69,6 +69,8 @@ type Manager struct {
 
 	deletedQueueCount, trimmedMessageCount atomic.Uint64
 
+	startTotals sync.Map // of streamIdentity to stream.Totals; the messages that new limits have deleted at the start
+
 	runningSweepCount    atomic.Int32
 	sweepsSuspendedUntil atomic.Int64 // in Unix milliseconds
 }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"os"
 	"reflect"
 	"regexp"
@@ -53,6 +54,18 @@ func (l *loader) dropUnusedCreds() {
 	delete(l.valuesByPath, "nats.creds")
 	delete(l.sources, "nats.creds")
 	l.warnings = append(l.warnings, "NATS_CREDS is ignored, because neither nats.url nor nats.context is set")
+}
+
+// checkNATSURLVariable records an error if NATS_URL would make the node ignore a configured data directory. The variable
+// is often set for other NATS tools, and the node would then run without its messages.
+func (l *loader) checkNATSURLVariable() {
+	urlSource := l.sources["nats.url"]
+	dirSource, hasDir := l.sources["nats.embedded.store_dir"]
+	if urlSource.name == "NATS_URL" && hasDir {
+		l.addError(urlSource, "nats.url", "",
+			fmt.Sprintf("selects an external NATS server, but nats.embedded.store_dir (%v) selects the embedded one", dirSource),
+			"to use the data directory, unset NATS_URL; to use the external server, remove nats.embedded.store_dir")
+	}
 }
 
 // loadEnv applies the NATSTOMP_ variables.

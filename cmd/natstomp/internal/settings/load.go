@@ -189,6 +189,7 @@ func (l *loader) validate(config commandConfig) {
 			}
 		}
 	}
+	l.checkNATSURLVariable()
 	l.checkListeners(config)
 	l.checkFiles(config)
 	l.checkAuth(config)

@@ -335,11 +335,11 @@ func invalidQueueCases() []invalidCase {
 			c.Queues.Settings = []connector.QueueSetting{
 				{Queue: "a", DeadLetterQueue: "a"},
 				{Queue: "b", DeadLetterQueue: "dead", MaxLength: 10},
-				{Queue: "dlq.>", DeadLetterQueue: "dead"},
 				{Queue: "dlq.a*", DeadLetterQueue: "dead"},
 				{Queue: "dlq.c", DeadLetterQueue: "dead", MaxLength: 10, Overflow: "drop-head", MaxAge: time.Millisecond},
+				{Queue: "dlq.>", DeadLetterQueue: "dead"},
 			}
-		}, wantErrorPaths(settingPath+".dead_letter_queue", "queues.settings[1].dead_letter_queue", "queues.settings[2].queue", "queues.settings[3].queue")},
+		}, wantErrorPaths(settingPath+".dead_letter_queue", "queues.settings[1].dead_letter_queue", "queues.settings[2].queue", "queues.settings[4].queue")},
 		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = -1 }, wantErrorPaths("queues.max_returns")},
 		{"delay", func(c *connector.Config) { c.Queues.RedeliveryDelay = -1 }, wantErrorPaths("queues.redelivery_delay")},
 		{"largest delay", func(c *connector.Config) { c.Queues.RedeliveryDelayMax = time.Millisecond }, wantErrorPaths("queues.redelivery_delay_max")},

@@ -130,10 +130,10 @@ func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 	// The operator may have configured a length limit or a target, or declared the queue, after it was created.
 	stored := ArgumentsOfStream(cfg)
 	inEffect := q.settings.Arguments(stored)
-	if inEffect.hasLengthLimit() || q.settings.Overflow != "" || stored.MaxLength > 0 {
+	if inEffect.hasLengthLimit() || q.settings.Overflow != "" || q.settings.HasNoMaxLength || stored.MaxLength > 0 {
 		inEffect.applyMaxLength(cfg)
 	}
-	if inEffect.DeadLetterQueue != "" && ChannelOfStream(cfg) != "" {
+	if (inEffect.DeadLetterQueue != "" || q.settings.HasNoMaxAge) && ChannelOfStream(cfg) != "" {
 		cfg.MaxAge = 0
 	}
 	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))

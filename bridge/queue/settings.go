@@ -16,14 +16,17 @@ type Settings struct {
 	// they are zero.
 	MaxLength, MaxLengthBytes int64
 	Overflow                  string
+	// HasNoMaxAge and HasNoMaxLength are true if the configuration turns the age limit or a length limit off for this
+	// queue. The corresponding Arguments of a client are then ignored.
+	HasNoMaxAge, HasNoMaxLength bool
 	// IsExclusive makes all consumers exclusive. IsPrioritized keeps the queue dispatched, so that consumer priorities
 	// apply without a switch. MaxPriority, if not 0, takes precedence over the value that clients request.
 	IsExclusive, IsPrioritized bool
 	MaxPriority                int
 	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
 	IdleExpiry time.Duration
-	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry.
-	// Otherwise the shorter of the two applies.
+	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry,
+	// even if it is 0. Otherwise the shorter of the two applies.
 	HasOwnExpiry bool
 	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
 	AutoDeleteDelay time.Duration
@@ -52,6 +55,14 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 	}
 	if s.HasOwnExpiry {
 		configured.Expires = s.IdleExpiry
+		stored.Expires = 0
+		stored.AutoDelete = false
+	}
+	if s.HasNoMaxAge {
+		stored.MessageTTL = 0
+	}
+	if s.HasNoMaxLength {
+		stored.MaxLength, stored.MaxLengthBytes, stored.Overflow = 0, 0, ""
 	}
 	if s.IsDeclared {
 		stored = Arguments{Overrides: stored.Overrides, Revision: stored.Revision}

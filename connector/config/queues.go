@@ -1,6 +1,7 @@
 package config
 
 import (
+	"math"
 	"time"
 )
 
@@ -79,8 +80,9 @@ type Queues struct {
 	// SessionMaxBytes is the maximum size of all session queues together. At this size, they reject new messages. The
 	// minimum is 1 MiB. Default 1 GiB.
 	SessionMaxBytes Size `yaml:"session_max_bytes"`
-	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies. If a field
-	// of that entry is omitted or 0, the queue uses the general setting, such as queues.max_bytes.
+	// Settings are the overrides for individual queues. Only the first entry that matches a queue applies, and an entry
+	// that can never match is an error. If the entry omits a field, the queue inherits the general setting, such as
+	// queues.max_bytes, or the argument of the client that created it. A limit that is written as 0 or none is off.
 	Settings []QueueSetting `yaml:"settings"`
 }
 
@@ -104,8 +106,12 @@ func DefaultQueues() Queues {
 	}
 }
 
-// QueueSetting overrides settings for the queues whose channel matches Queue. A zero field inherits the value from
-// Queues.
+// None turns a limit of a [QueueSetting] off. It is the value of a limit that the configuration file writes as 0.
+const None = -math.MaxInt32
+
+// QueueSetting overrides settings for the queues whose channel matches Queue. A zero field is omitted, so the queue
+// inherits the value from Queues or from its creator. To turn a limit off, set it to [None]. The comments of the fields
+// describe the configuration file, which writes None as 0.
 type QueueSetting struct {
 	// Queue is the queue name or pattern that this entry applies to, such as orders.*. In a pattern, * matches any text
 	// that contains no dot, and a final > matches the rest of the name.
@@ -121,33 +127,34 @@ type QueueSetting struct {
 	// higher priority header first, and treats larger values as this one. It takes precedence over a client's
 	// x-max-priority. 0 leaves the choice to clients.
 	MaxPriority int `yaml:"max_priority"`
-	// AckTimeout overrides queues.ack_timeout.
-	AckTimeout time.Duration `yaml:"ack_timeout"`
-	// MaxDeliveries overrides queues.max_deliveries.
-	MaxDeliveries int `yaml:"max_deliveries"`
+	// AckTimeout overrides queues.ack_timeout. 0 means no timeout.
+	AckTimeout time.Duration `yaml:"ack_timeout" zero:"none"`
+	// MaxDeliveries overrides queues.max_deliveries. 0 means no limit.
+	MaxDeliveries int `yaml:"max_deliveries" zero:"none"`
 	// DeadLetterQueue is the name of the queue that receives this queue's dead letters, including its expired messages.
 	// It overrides both queues.dead_letter_queue and the x-dead-letter-routing-key header.
 	DeadLetterQueue string `yaml:"dead_letter_queue"`
-	// MaxBytes overrides queues.max_bytes.
-	MaxBytes Size `yaml:"max_bytes"`
+	// MaxBytes overrides queues.max_bytes. 0 means no limit.
+	MaxBytes Size `yaml:"max_bytes" zero:"none"`
 	// MaxAge is how long a message stays in the queue before the message is discarded. If the queue has a
 	// dead-letter target of its own, the message moves there instead, and the limit works like x-message-ttl. It takes
 	// precedence over a client's x-message-ttl. 0 means no limit.
-	MaxAge time.Duration `yaml:"max_age"`
+	MaxAge time.Duration `yaml:"max_age" zero:"none"`
 	// MaxLength is the maximum number of messages in the queue, including unacknowledged messages. If this setting or
 	// max_length_bytes is set, a client's x-max-length, x-max-length-bytes and x-overflow are ignored. 0 means no
 	// limit.
-	MaxLength int `yaml:"max_length"`
+	MaxLength int `yaml:"max_length" zero:"none"`
 	// MaxLengthBytes is the maximum total size of the message bodies in the queue, including unacknowledged messages. 0
 	// means no limit.
-	MaxLengthBytes Size `yaml:"max_length_bytes"`
+	MaxLengthBytes Size `yaml:"max_length_bytes" zero:"none"`
 	// Overflow is what happens when the queue reaches its maximum length. "drop-head" drops the oldest messages, and
 	// "reject-publish" rejects new messages. It is required if the entry has a length limit and a dead_letter_queue. If
 	// it is empty, the oldest messages are dropped, unless the queue has a dead-letter target of its own or a client
 	// has set both the limit and x-overflow.
 	Overflow string `yaml:"overflow"`
-	// Expires overrides queues.expires. It takes precedence over a client's x-expires and auto-delete.
-	Expires time.Duration `yaml:"expires"`
+	// Expires overrides queues.expires. It takes precedence over a client's x-expires and auto-delete. 0 keeps the
+	// queue forever, even if it matches queues.auto_delete.
+	Expires time.Duration `yaml:"expires" zero:"none"`
 }
 
 // RPC configures /command and /query destinations.

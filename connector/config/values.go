@@ -32,6 +32,8 @@ func (s Size) String() string {
 		return "0"
 	case Auto:
 		return "auto"
+	case None:
+		return "none"
 	}
 	for _, u := range sizeUnits {
 		if int64(s)%u.bytes == 0 {
@@ -48,8 +50,12 @@ func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 // quoting the whole input.
 func (s *Size) UnmarshalText(text []byte) error {
 	input := string(text)
-	if input == "auto" {
+	switch input {
+	case "auto":
 		*s = Auto
+		return nil
+	case "none":
+		*s = None
 		return nil
 	}
 	digitCount := len(input) - len(strings.TrimLeft(input, "0123456789"))

@@ -20,8 +20,8 @@ const (
 )
 
 // QueueSettingFor returns the effective settings of a queue. It takes the first matching entry of queues.settings and
-// fills in its zero fields from the queues section. DeadLetterQueue is not filled in, because a client's choice takes
-// precedence over the general setting.
+// fills in its zero fields from the queues section. In the result, 0 means no limit. DeadLetterQueue is not filled in,
+// because a client's choice takes precedence over the general setting.
 func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
 	return withQueueDefaults(q, findQueueSetting(q, channel))
 }
@@ -32,7 +32,23 @@ func withQueueDefaults(q *config.Queues, entry config.QueueSetting) config.Queue
 	entry.MaxDeliveries = cmp.Or(entry.MaxDeliveries, q.MaxDeliveries)
 	entry.MaxBytes = cmp.Or(entry.MaxBytes, q.MaxBytes)
 	entry.Expires = cmp.Or(entry.Expires, q.Expires)
+	return withoutNone(entry)
+}
+
+// withoutNone replaces config.None with 0 in all limits of an entry of queues.settings.
+func withoutNone(entry config.QueueSetting) config.QueueSetting {
+	clearNone(&entry.AckTimeout, &entry.MaxAge, &entry.Expires)
+	clearNone(&entry.MaxDeliveries, &entry.MaxLength)
+	clearNone(&entry.MaxBytes, &entry.MaxLengthBytes)
 	return entry
+}
+
+func clearNone[T numericSetting](limits ...*T) {
+	for _, limit := range limits {
+		if *limit == config.None {
+			*limit = 0
+		}
+	}
 }
 
 // findQueueSetting returns the first entry of queues.settings that matches a channel, or the zero value.
@@ -46,7 +62,8 @@ func findQueueSetting(q *config.Queues, channel string) config.QueueSetting {
 		}
 		if name := router.LocalName(channel); entry.DeadLetterQueue != "" && router.LocalName(entry.Queue) != name &&
 			(name == entry.DeadLetterQueue || name == q.DeadLetterQueue || router.IsDeadLetterChannel(name)) {
-			entry.DeadLetterQueue, entry.MaxAge = "", 0
+			entry.DeadLetterQueue = ""
+			entry.MaxAge = min(entry.MaxAge, 0) // config.None stays.
 		}
 		return entry
 	}
@@ -124,8 +141,10 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
 		result.DeadLetterQueue, result.IsTarget = router.HostOf(channel).Channel(setting.DeadLetterQueue), IsConfiguredTarget(q, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
-		result.HasOwnExpiry = entry.Expires > 0
-		if !result.IsDeclared && !result.IsTarget && isAutoDelete(q, channel) {
+		result.HasOwnExpiry = entry.Expires != 0
+		result.HasNoMaxAge = entry.MaxAge == config.None
+		result.HasNoMaxLength = entry.MaxLength == config.None || entry.MaxLengthBytes == config.None
+		if !result.IsDeclared && !result.IsTarget && entry.Expires != config.None && isAutoDelete(q, channel) {
 			result.AutoDeleteDelay = autoDeleteDelay
 		}
 		if setting.MaxBytes == config.Auto {

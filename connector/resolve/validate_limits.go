@@ -106,27 +106,37 @@ func (v *validator) checkQueues(c ValidationInput) {
 	checkMin(v, "queues.session_max_length", q.SessionMaxLength, 1, "this limit cannot be disabled")
 	v.checkOneOf("queues.session_overflow", q.SessionOverflow, "reject-publish", "drop-head")
 	checkMin(v, "queues.session_max_bytes", q.SessionMaxBytes, minSessionMaxBytes, "this limit cannot be disabled")
+	var patterns []string // of the valid entries so far
 	checkList(v, "queues.settings", q.Settings, func(s config.QueueSetting) string { return s.Queue }, func(path string, s config.QueueSetting) {
+		errorCount := len(v.errs)
 		v.checkQueuePattern(path+".queue", s.Queue)
-		checkRange(v, path+".max_priority", s.MaxPriority, 0, math.MaxUint8, "0 leaves the choice to clients")
-		const inheritDefaultHint = "0 inherits the value from the queues section"
-		if s.AckTimeout != 0 {
-			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritDefaultHint)
+		if len(v.errs) == errorCount {
+			v.checkCanMatch(path+".queue", s.Queue, patterns)
+			patterns = append(patterns, s.Queue)
 		}
-		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritDefaultHint)
-		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
-		if s.DeadLetterQueue == "" {
-			v.checkLifetime(path+".max_age", s.MaxAge, "0 means no age limit")
-		} else {
-			v.checkEntryWithTarget(path, s)
-		}
-		checkMin(v, path+".max_length", s.MaxLength, 0, "0 means no limit")
-		checkMin(v, path+".max_length_bytes", s.MaxLengthBytes, 0, "0 means no limit")
-		if s.Overflow != "" {
-			v.checkOneOf(path+".overflow", s.Overflow, "drop-head", "reject-publish")
-		}
-		v.checkLifetime(path+".expires", s.Expires, inheritDefaultHint)
+		v.checkQueueEntry(path, withoutNone(s), c.Limits.Body)
 	})
+}
+
+// checkQueueEntry checks the values of an entry of queues.settings.
+func (v *validator) checkQueueEntry(path string, s config.QueueSetting, maxBody config.Size) {
+	checkRange(v, path+".max_priority", s.MaxPriority, 0, math.MaxUint8, "0 leaves the choice to clients")
+	if s.AckTimeout != 0 {
+		checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, "0 means no timeout")
+	}
+	checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, "0 means no limit")
+	v.checkStreamSize(path+".max_bytes", s.MaxBytes, maxBody, "0 means no limit")
+	if s.DeadLetterQueue == "" {
+		v.checkLifetime(path+".max_age", s.MaxAge, "0 means no age limit")
+	} else {
+		v.checkEntryWithTarget(path, s)
+	}
+	checkMin(v, path+".max_length", s.MaxLength, 0, "0 means no limit")
+	checkMin(v, path+".max_length_bytes", s.MaxLengthBytes, 0, "0 means no limit")
+	if s.Overflow != "" {
+		v.checkOneOf(path+".overflow", s.Overflow, "drop-head", "reject-publish")
+	}
+	v.checkLifetime(path+".expires", s.Expires, "0 means that the queue never expires")
 }
 
 // checkEntryWithTarget checks that an entry of queues.settings can move its dead letters to its dead_letter_queue.

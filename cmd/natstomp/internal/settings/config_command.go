@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // NewConfigCommand returns the config command and its subcommands.
@@ -97,6 +98,8 @@ func (k settingKey) formatYAML(config *commandConfig) (string, error) {
 		value = maskSecret(v)
 	case k.path == "nats.url":
 		value = redactURLs(v.String())
+	case k.path == "queues.settings":
+		value = queueEntriesNode(v)
 	case isStructList(k.typ) || isStringList(k.typ):
 		if value = v.Interface(); v.Len() == 0 {
 			value = []string{} // A nil slice would be encoded as null.
@@ -114,6 +117,27 @@ func (k settingKey) formatYAML(config *commandConfig) (string, error) {
 		return "", fmt.Errorf("%s: %w", k.path, err)
 	}
 	return strings.TrimSpace(string(text)), nil
+}
+
+// queueEntriesNode returns the entries of queues.settings without their omitted fields, because a 0 in their place
+// would turn a limit off.
+func queueEntriesNode(entries reflect.Value) *yaml.Node {
+	list := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, entry := range entries.Seq2() {
+		mapping := &yaml.Node{Kind: yaml.MappingNode}
+		for _, field := range sectionFields(entry.Type()) {
+			v := entry.FieldByIndex(field.index)
+			if v.IsZero() {
+				continue
+			}
+			if field.hasNone && v.Int() == config.None {
+				v = reflect.Zero(field.typ)
+			}
+			mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: field.name}, scalarNode(formatValue(v), field.typ))
+		}
+		list.Content = append(list.Content, mapping)
+	}
+	return list
 }
 
 // maskSecret returns "***" for a secret, or a list with one "***" per item for a list of secrets.
@@ -137,7 +161,7 @@ func redactURLs(urls string) string {
 }
 
 // scalarNode returns a YAML node for a formatted value of type t. Only strings are quoted.
-func scalarNode(text string, t reflect.Type) any {
+func scalarNode(text string, t reflect.Type) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
 	if typeName(t) == "string" {
 		n.Style = yaml.DoubleQuotedStyle

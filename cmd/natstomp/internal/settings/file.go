@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // fileParser parses one configuration file. It walks the tree of YAML nodes itself and fills in the Config structs. The
@@ -179,9 +180,22 @@ func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, sho
 			continue
 		}
 		firstLineByKey[name.Value] = name.Line
-		if field, ok := f.findField(name, childPath, fields); ok {
+		switch field, ok := f.findField(name, childPath, fields); {
+		case ok && field.hasNone:
+			f.readLimit(value, v.FieldByIndex(field.index), childPath)
+		case ok:
 			f.readValue(value, v.FieldByIndex(field.index), childPath, field.isSecret, shouldRecordValues)
 		}
+	}
+}
+
+// readLimit parses a limit in an entry of a list into v. Both 0 and "none" turn the limit off.
+func (f *fileParser) readLimit(n *yaml.Node, v reflect.Value, path string) {
+	if resolveAlias(n).Value != "none" {
+		f.readValue(n, v, path, false, false)
+	}
+	if v.IsZero() {
+		v.SetInt(config.None)
 	}
 }
 

@@ -44,6 +44,8 @@ type sectionField struct {
 	index    []int // the argument for reflect.Value.FieldByIndex
 	typ      reflect.Type
 	isSecret bool
+	// hasNone is true for a limit whose zero value means that it was omitted. A written 0 becomes config.None.
+	hasNone bool
 }
 
 // sectionFields returns the fields of the struct type t that have a yaml tag, including those of embedded structs.
@@ -55,7 +57,7 @@ func sectionFields(t reflect.Type) []sectionField {
 			continue
 		}
 		isSecret := f.Tag.Get("secret") == "true" || f.Type == reflect.TypeFor[connector.Secret]()
-		fields = append(fields, sectionField{name, f.Index, f.Type, isSecret})
+		fields = append(fields, sectionField{name, f.Index, f.Type, isSecret, f.Tag.Get("zero") == "none"})
 	}
 	return fields
 }

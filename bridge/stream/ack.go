@@ -326,5 +326,8 @@ func (a *confirmedAck) Complete(err error) {
 	if err == nil && a.onConfirmed != nil {
 		a.onConfirmed()
 	}
+	if err == nil && a.client != nil && a.isServerShared {
+		a.client.recentAcks.add(a.ackSubject)
+	}
 	a.done(err)
 }

@@ -49,6 +49,8 @@ type Client struct {
 	APIPrefix string // subject prefix of the JetStream API
 	// Dispatch runs the dispatchers of queues. It must be set before the first subscription.
 	Dispatch *dispatch.Node
+	// Gate holds back changes to the stored messages while a backup reads their state.
+	Gate Gate
 
 	// connGenerationAtStartup is the value of the control connection's reconnect counter when
 	// TrustDeliveryCountsUntilReconnect was called at startup. JetStream's delivery counts are trusted until the next
@@ -70,6 +72,7 @@ type Client struct {
 	messageIDGenerator idGenerator
 
 	bufferedAckSender  resend.Sender // acks and nacks that wait for NATS to reconnect
+	recentAcks         recentAcks
 	dueTimers          dueTimers
 	serverClosing      atomic.Bool // see SetServerClosing
 	backlogReadLimiter readLimiter
@@ -310,6 +313,7 @@ func (c *Client) Stats() Stats {
 // Accounts returns how much of each limited resource is in use. Call it after Stop, when anything but 0 is a leak.
 func (c *Client) Accounts() map[string]int {
 	accounts := map[string]int{"large_pulls": len(c.largePullSemaphore), "rotations": len(c.rotations.lines), "moves": int(c.pendingMoveCount.Load())}
+	accounts["gate"] = c.Gate.enteredCount
 	for _, st := range c.KnownStreams() {
 		accounts["abandoned_pulls"] += len(st.abandonedPulls.counts)
 		accounts["batches"] += len(st.batchSemaphore) + len(st.fastBatchSemaphore)

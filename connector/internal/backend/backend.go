@@ -34,6 +34,9 @@ type Backend interface {
 	DefaultHostName() (string, error)
 	// NameDefaultHost stores that name unless there is one, and returns the stored name.
 	NameDefaultHost(name string) (string, error)
+	// Gate returns the gate at which a backup holds back changes to the stored messages. SendQueue waits at it. For
+	// Commit and for acks, that is up to the caller.
+	Gate() *stream.Gate
 
 	Sending
 	Subscribing

@@ -7,13 +7,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 )
 
-// natsBackend implements Backend. Its methods apply queues.max_total_bytes. Otherwise they only forward calls and
-// convert results to this package's interfaces.
+// natsBackend implements Backend. Its methods apply queues.max_total_bytes and the pause of a backup. Otherwise they
+// only forward calls and convert results to this package's interfaces.
 type natsBackend struct {
 	*bridge.Bridge
 	*transaction.Log
@@ -38,7 +39,10 @@ func (b natsBackend) CheckDataFormat(route router.Route) error {
 
 func (b natsBackend) WaitForStoredTopics() error { return b.StoredTopics.WaitForIndex() }
 
+func (b natsBackend) Gate() *stream.Gate { return &b.Streams.Gate }
+
 func (b natsBackend) SendQueue(s bridge.Send, done func(error)) {
+	b.Gate().Wait()
 	if err := b.Queues.CheckTotalSize(&s.Route); err != nil {
 		done(err)
 		return

@@ -96,7 +96,12 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 			done(err)
 			return
 		}
-		l.cfg.Bridge.SendBatch(tx.Sends, done)
+		gate := &l.cfg.Bridge.Streams.Gate
+		gate.Enter()
+		l.cfg.Bridge.SendBatch(tx.Sends, func(err error) {
+			gate.Leave()
+			done(err)
+		})
 	}
 }
 
@@ -126,6 +131,10 @@ func (l *Log) commitWithoutSecondSync(tx Transaction) error {
 // messages are stored after it. If tx is committed but cannot be applied now, the result is nil, and recovery applies
 // it later; see WaitingTransactions.
 func (l *Log) commitWithRecord(tx Transaction) error {
+	calledAt := time.Now()
+	l.cfg.Bridge.Streams.Gate.Enter()
+	defer l.cfg.Bridge.Streams.Gate.Leave()
+	tx.IsAckOverdue = tx.IsAckOverdue || time.Since(calledAt) > l.cfg.Broker.AckWait()/4
 	if len(tx.DedupIDs) > 0 && l.isFullOfIDs.Load() {
 		return ErrTooManyIDs
 	}

@@ -192,8 +192,9 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 		}
 	}
 	s.applyTimeoutRestarts()
+	mayTimeOut := s.ackWait > 0 && !c.env.Backend.Gate().MayDelayFrames()
 	for n, p := range s.pendingAcks {
-		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(p.restartedAt) < s.ackWait {
+		if !mayTimeOut || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(p.restartedAt) < s.ackWait {
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -18,6 +19,8 @@ const (
 	minServerVersion = "2.14.7"
 	// replicaPlacementTimeout is how long `nats.replicas: auto` waits for a cluster that may still be forming.
 	replicaPlacementTimeout = 5 * time.Second
+	// replicaPlacementInterval is the time between two probes during that wait.
+	replicaPlacementInterval = 500 * time.Millisecond
 )
 
 // ErrServerTooOld means that natstomp does not support the version of the external NATS server.
@@ -25,9 +28,10 @@ var ErrServerTooOld = errors.New("the NATS server is too old")
 
 // JetStream error codes which mean that the requested number of replicas cannot be placed.
 const (
-	errCodeNoPeers               = 10005
-	errCodeReplicasNotSupported  = 10074
-	errCodeInsufficientResources = 10023
+	errCodeNoPeers              = 10005
+	errCodeNoLeader             = 10008
+	errCodeReplicasNotSupported = 10074
+	errCodeNoTier               = 10120
 )
 
 // Replicas returns the replica count of the streams that natstomp creates. It is 0 until ProbeJetStream has succeeded,
@@ -74,44 +78,87 @@ func (b *Broker) probeExternal(ctx context.Context) (replicas int, err error) {
 	return b.chooseReplicaCount(ctx)
 }
 
-// chooseReplicaCount returns the value of nats.replicas. For "auto" it returns 3 if three replicas can be placed, and
-// otherwise 1.
+// chooseReplicaCount returns the value of nats.replicas, or for "auto" the result of findReplicaCount.
 func (b *Broker) chooseReplicaCount(ctx context.Context) (int, error) {
 	if b.cfg.Replicas != "auto" {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
-	if b.DataConn.ConnectedClusterName() == "" {
-		return 1, nil // A server without a cluster can hold only one replica.
-	}
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(replicaPlacementTimeout); ; {
-		err := b.probeReplicaCount(ctx, 3)
-		if err == nil {
-			return 3, nil
-		}
-		if !isReplicaPlacementError(err) {
+	deadline := time.Now().Add(replicaPlacementTimeout)
+	for {
+		replicas, limit, err := b.findReplicaCount(ctx, 1)
+		switch {
+		case err != nil:
 			return 0, fmt.Errorf("%w: nats.replicas: %s", ErrNotReady, err.Error())
-		}
-		if time.Now().After(deadline) {
-			b.log.Warn("NATS cannot place 3 replicas, so new streams will have 1; set nats.replicas to 3 to wait for the cluster instead", "err", err)
-			return 1, nil
+		case limit == nil:
+			return replicas, nil
+		case time.Now().After(deadline):
+			b.log.Warn("NATS cannot hold 3 replicas; streams get more as soon as it can", "replicas", replicas, "err", limit)
+			return replicas, nil
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(replicaPlacementInterval):
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
 	}
 }
 
-// probeReplicaCount creates and deletes a stream with the given replica count.
+// UpdateReplicas raises the result of Replicas if nats.replicas is "auto" and external NATS has grown. Call it
+// periodically, from one goroutine, after ProbeJetStream has succeeded.
+func (b *Broker) UpdateReplicas(ctx context.Context) error {
+	if !b.IsExternal() || b.cfg.Replicas != "auto" {
+		return nil
+	}
+	replicas, _, err := b.findReplicaCount(ctx, b.Replicas())
+	if err == nil {
+		b.replicaCount.Store(int32(replicas))
+	}
+	return err
+}
+
+// findReplicaCount returns how many replicas external NATS can hold, from minReplicas to defaultClusterReplicas. If a
+// cluster cannot hold more, limit is the reason.
+//
+// A server that is down, a full disk and an exhausted quota do not lower the count. NATS then refuses new streams until
+// the problem is solved, and the existing streams keep working.
+func (b *Broker) findReplicaCount(ctx context.Context, minReplicas int) (replicas int, limit, err error) {
+	if b.isStandalone() {
+		return minReplicas, nil, nil
+	}
+	for replicas = defaultClusterReplicas; replicas > minReplicas; replicas-- {
+		err := b.probeReplicaCount(ctx, replicas)
+		refusal, isRefused := errors.AsType[*jetstream.APIError](err)
+		switch {
+		case err == nil:
+			return replicas, limit, nil
+		case !isRefused || refusal.ErrorCode == errCodeNoLeader:
+			return 0, nil, err
+		case refusal.ErrorCode == errCodeReplicasNotSupported:
+			return minReplicas, nil, nil
+		case !isReplicaLimit(refusal):
+			b.log.Warn("NATS refuses new streams at the moment", "replicas", replicas, "err", err)
+			return replicas, nil, nil
+		}
+		limit = err
+	}
+	return replicas, limit, nil
+}
+
+// isStandalone reports whether JetStream runs on the connected server alone. A leaf node has no cluster either, but can
+// pass the requests on to one.
+func (b *Broker) isStandalone() bool {
+	hasJetStream, _ := b.DataConn.ConnectedServerJetStream()
+	return hasJetStream && b.DataConn.ConnectedClusterName() == "" && b.APIPrefix() == jetstream.DefaultAPIPrefix
+}
+
+// probeReplicaCount creates and deletes a stream with the given replica count. The stream is on disk like natstomp's
+// others, because many servers have no memory store.
 func (b *Broker) probeReplicaCount(ctx context.Context, replicas int) error {
 	name := "natstomp_probe_" + rand.Text()
 	_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{
 		Name:     name,
 		Subjects: []string{"_natstomp.probe." + name},
-		Storage:  jetstream.MemoryStorage,
+		Storage:  jetstream.FileStorage,
 		MaxBytes: 1 << 10,
 		Replicas: replicas,
 	})
@@ -121,10 +168,13 @@ func (b *Broker) probeReplicaCount(ctx context.Context, replicas int) error {
 	return b.JS.DeleteStream(ctx, name)
 }
 
-func isReplicaPlacementError(err error) bool {
-	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) &&
-		(apiErr.ErrorCode == errCodeNoPeers || apiErr.ErrorCode == errCodeReplicasNotSupported || apiErr.ErrorCode == errCodeInsufficientResources)
+// isReplicaLimit reports whether the size of the cluster, the tags of its servers or the tiers of the account rule out
+// a replica count. nats-server gives the reasons for errCodeNoPeers only as text. Its "miscellaneous issue" is a member
+// that has been down since the leader started, or one that has reached max_ha_assets.
+func isReplicaLimit(err *jetstream.APIError) bool {
+	isMentioned := func(reason string) bool { return strings.Contains(err.Description, reason) }
+	isTemporary := slices.ContainsFunc([]string{"peer offline", "insufficient storage", "miscellaneous issue"}, isMentioned)
+	return err.ErrorCode == errCodeNoTier || err.ErrorCode == errCodeNoPeers && !isTemporary
 }
 
 // isServerTooOld reports whether a version such as 2.14.1 or 2.14.1-RC.1 is below minServerVersion. It returns false if

@@ -10,8 +10,8 @@ import (
 )
 
 // newOperatorSetup creates a NATS operator, an account with JetStream, and a user in that account. It returns the
-// matching server configuration and the user's credentials file.
-func newOperatorSetup(t *testing.T) (config string, creds []byte) {
+// matching server configuration and the user's credentials file. If tiers are given, such as "R1", the account has only those.
+func newOperatorSetup(t *testing.T, tiers ...string) (config string, creds []byte) {
 	t.Helper()
 	withPublicKey := func(p nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
 		t.Helper()
@@ -32,6 +32,16 @@ func newOperatorSetup(t *testing.T) (config string, creds []byte) {
 	limits := map[string]any{
 		"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1,
 		"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1, "max_ack_pending": -1,
+	}
+	if len(tiers) > 0 {
+		limitsByTier := map[string]any{}
+		for _, tier := range tiers {
+			limitsByTier[tier] = map[string]any{"disk_storage": -1, "streams": -1, "consumer": -1}
+		}
+		for _, name := range []string{"mem_storage", "disk_storage", "streams", "consumer", "max_ack_pending"} {
+			delete(limits, name)
+		}
+		limits["tiered_limits"] = limitsByTier
 	}
 	operatorToken := signJWT(t, operator, operatorPublicKey, operatorPublicKey, map[string]any{"type": "operator", "version": 2, "system_account": systemPublicKey})
 	accountToken := signJWT(t, operator, operatorPublicKey, accountPublicKey, map[string]any{"type": "account", "version": 2, "limits": limits})

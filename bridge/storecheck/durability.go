@@ -25,6 +25,9 @@ var errQueueLocked = errors.New("the queue is being deleted")
 // checkDurability adds replicas to each of natstomp's streams that has fewer than CONNECTED announces. It reports the
 // streams that still store their messages less safely than announced.
 func (c *Checker) checkDurability(ctx context.Context, streams []*jetstream.StreamInfo) error {
+	if err := c.cfg.Broker.UpdateReplicas(ctx); err != nil {
+		c.cfg.Logger.Debug("failed to find out whether NATS can hold more replicas", "err", err)
+	}
 	want, texts := c.cfg.Broker.Replicas(), map[string]string{}
 	var timeoutErr error // After a timeout, the remaining streams wait for the next check.
 	for _, info := range streams {

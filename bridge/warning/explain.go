@@ -42,6 +42,8 @@ var explanations = []explanation{
 	{codes: []int{10005, 10023, 10075}, text: "too few servers are running or have room for the replicas; " +
 		"start the missing servers, free up storage, or lower queues.max_bytes or store.max_bytes"},
 	{codes: []int{10074}, text: "the NATS server is not part of a cluster, so it can store only one replica; set nats.replicas to 1 or auto"},
+	{codes: []int{10120}, text: "the NATS account has no tier for this number of replicas; " +
+		"add the tier, which is R1 for a subscription to a stored topic, or change nats.replicas"},
 	{codes: []int{10028, 10047}, text: "NATS has no storage left; " +
 		"delete or purge queues, lower queues.max_bytes or store.max_bytes, or give the NATS servers more storage"},
 	{codes: []int{10113}, text: "the NATS account has max_bytes_required; turn that off, or set queues.max_bytes and store.max_bytes"},

@@ -40,8 +40,8 @@ type NATS struct {
 	// deployment. Leave the setting empty if your deployment has only one JetStream system. Default empty.
 	Domain string `yaml:"domain"`
 	// Replicas is the number of copies that a cluster or external NATS keeps of each new stream. For example, each
-	// queue is one stream. The values are 1, 3, 5 and "auto". With "auto", natstomp uses 3, or 1 if external NATS
-	// cannot hold three copies. The embedded cluster does not accept 1. Default auto.
+	// queue is one stream. The values are 1, 3, 5 and "auto". With "auto", natstomp uses 3, or as many as external
+	// NATS can hold if that is fewer. The embedded cluster does not accept 1. Default auto.
 	Replicas string `yaml:"replicas"`
 	// PublishTimeout is how long natstomp waits for JetStream to store a message. If the message is not confirmed
 	// within this time, the sender receives an ERROR frame. Default 15 s.

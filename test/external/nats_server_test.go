@@ -46,7 +46,8 @@ func (s *natsServer) url() string  { return "nats://" + s.addr() }
 func (s *natsServer) start(t *testing.T) {
 	t.Helper()
 	opts, err := server.ProcessConfigFile(rig.WriteFile(t, "nats.conf",
-		fmt.Sprintf("listen: %q\njetstream { store_dir: %q, max_file_store: 1TB }\n%s\n", s.addr(), filepath.Join(s.dir, "store"), s.config)))
+		fmt.Sprintf("listen: %q\njetstream { store_dir: %q, max_file_store: 1TB, max_memory_store: 0 }\n%s\n",
+			s.addr(), filepath.Join(s.dir, "store"), s.config)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,7 +35,7 @@ func TestCrashAfterReplicasAreAdded(t *testing.T) {
 	}
 	originalServer := streamLeader(t, js, natsServers, rig.QueueStream("a"))
 
-	srv := testserver.Start(t, append(args, "3")...)
+	srv := testserver.Start(t, append(args, "auto")...)
 	poll.Until(t, func() error { return checkFullyReplicated(t, js) })
 	originalServer.Kill()
 	streamLeader(t, js, slices.DeleteFunc(slices.Clone(natsServers), func(n *testserver.NATS) bool { return n == originalServer }), rig.QueueStream("a"))

@@ -117,6 +117,7 @@ func New(cfg Config) *Bridge {
 		DedupWindow: cfg.Queues.DedupWindow, AfterOutage: func() { b.StoredTopics.RefreshIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 		HasPolicy: cfg.HasPolicy,
 	})
+	b.Streams.RestoreRetries(cfg.Watermarks.Retries)
 	b.Locker = cluster.NewLocker(cfg.Broker, b.Streams, cfg.Logger)
 	b.Dispatch = newDispatchNode(cfg, b.Streams, b.Locker)
 	b.Streams.Dispatch = b.Dispatch
@@ -252,6 +253,7 @@ func (b *Bridge) Stop(ctx context.Context) broker.DeliveryWatermarks {
 		watermarks.MaxDeliveredSeqByStream = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
+	watermarks.Retries = b.Streams.Retries()
 	b.RPC.Stop()
 	b.StoredTopics.Stop()
 	return watermarks

@@ -27,6 +27,19 @@ type DeliveryWatermarks struct {
 	WasCleanShutdown bool `json:"clean"`
 	// MaxDeliveredSeqByStream maps a stream to the highest sequence ever delivered from it.
 	MaxDeliveredSeqByStream map[string]uint64 `json:"delivered"`
+	// Retries lists the messages that were waiting for their redelivery delay at the stop. A crash loses the list.
+	Retries []Retry `json:"retries,omitempty"`
+}
+
+// Retry is a message that a client has nacked with a delay.
+type Retry struct {
+	Stream   string `json:"stream"`
+	Consumer string `json:"consumer"`
+	Sequence uint64 `json:"seq"`
+	// DueAt is the end of the delay. A message that was stored after SavedAt belongs to a recreated stream. Both are
+	// in Unix nanoseconds.
+	DueAt   int64 `json:"due"`
+	SavedAt int64 `json:"saved"`
 }
 
 // LoadWatermarks returns the highest delivered sequence of each stream, as saved by the previous stop. It also marks

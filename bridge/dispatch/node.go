@@ -74,8 +74,8 @@ type Config struct {
 	Scan func(ctx context.Context, stream string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(m *nats.Msg, seq uint64)) error
 	// Nack makes JetStream redeliver a message after delay, which may be 0. It must not block.
 	Nack func(ackSubject string, delay time.Duration)
-	// Postpone is like Nack, but is on time however many messages wait.
-	Postpone func(ackSubject string, dueAt time.Time)
+	// Postpone reports whether a message is not due yet. If so, it makes JetStream redeliver the message on time.
+	Postpone func(*nats.Msg, *message.DeliveryInfo) (isPostponed bool)
 	// PendingRetries returns the sequences that this node's clients have nacked with a delay, and that are not due yet.
 	// createdAt tells the JetStream consumer from an earlier one of the same name.
 	PendingRetries func(stream, consumer string, createdAt time.Time) []uint64

@@ -238,9 +238,8 @@ func (d *dispatcher) receive(m *nats.Msg) {
 		_ = d.conn.Publish(m.Reply, []byte("+ACK")) // If the ack is lost, the message returns.
 		return
 	}
-	if dueAt := time.UnixMilli(message.DueTimeMillis(m.Header)); dueAt.After(d.now) {
+	if d.node.cfg.Postpone(m, &info) {
 		d.forget(d.records[info.Sequence])
-		d.node.cfg.Postpone(m.Reply, dueAt)
 		return
 	}
 	if len(d.waiting) == 0 {

@@ -82,6 +82,11 @@ func (n *Node) Requeue(deliveries []stream.Delivery, delay func(stream.Delivery)
 	for i, d := range deliveries {
 		if q := n.queueOf(d); q != nil {
 			q.requeue(messages[i])
+			if messages[i].dueAt.After(time.Now()) {
+				q.addRetry(d.Sequence, messages[i].dueAt)
+				q.hasUnsavedRetries = true
+				n.schedule(&q.removal)
+			}
 			n.resumeDelivery(q)
 		}
 	}
@@ -132,7 +137,7 @@ func (n *Node) awaitRemoval(ctx context.Context, q *queue) {
 }
 
 // removeAcked is a queue's removal task. It removes the messages that have been acked since its last run. After an
-// error, the next sweep schedules it again.
+// error, the next sweep schedules it again. It also saves the redelivery delays, so that a stop waits for both.
 func (n *Node) removeAcked(q *queue) {
 	n.mu.Lock()
 	acked, callbacks := slices.Clone(q.acked), q.awaitingRemoval
@@ -143,6 +148,7 @@ func (n *Node) removeAcked(q *queue) {
 	}
 	n.mu.Unlock()
 
+	n.saveRetries(q)
 	slices.Sort(acked)
 	err := n.removeMessages(q.subject, acked, purgeBefore)
 	if err == nil {

@@ -207,11 +207,16 @@ func (s *Subscription) deliverNew(m storedMessage) bool {
 	return s.deliver(m, 0)
 }
 
-// deliver passes an unacked message to the receiver, or removes it if it has expired. If the receiver refuses the
-// message, deliver requeues it and returns false.
+// deliver passes an unacked message to the receiver, unless it has expired or is not due yet. If the receiver refuses
+// the message, deliver requeues it and returns false.
 func (s *Subscription) deliver(m storedMessage, earlierDeliveryCount uint64) bool {
 	n, q := s.node, s.queue
 	n.mu.Lock()
+	if retryAt, isRetry := q.retryAtBySeq[m.seq]; isRetry && retryAt.After(time.Now()) {
+		q.requeue(requeuedMessage{seq: m.seq, deliveryCount: max(earlierDeliveryCount, 1), dueAt: retryAt})
+		n.mu.Unlock()
+		return true
+	}
 	isRedelivered := earlierDeliveryCount > 0 || m.seq <= q.maybeDeliveredUpTo || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	epoch := n.epoch
 	if s.ackTimer == nil && q.subscriber == s {

@@ -7,7 +7,8 @@
 //
 // JetStream republishes each stored message over core NATS, together with the sequence of the previous message on its
 // subject. The node delivers such a copy directly if it is the next message and the subscriber has room. Otherwise it
-// drops the copy and reads the stream later (deliver.go). An ack removes the message from the stream (ack.go).
+// drops the copy and reads the stream later (deliver.go). An ack removes the message from the stream (ack.go), and
+// a nack stores its delay there (retries.go).
 //
 // A queue has no goroutine. Work that waits for NATS is a task, and a few workers run the tasks of all queues in turn
 // (task.go).

@@ -37,6 +37,9 @@ type position struct {
 	unacked            map[uint64]struct{} // includes the requeued messages
 	requeued           []requeuedMessage   // sorted by sequence
 	acked              []uint64            // acked messages that have not been removed from the stream yet
+	// retryAtBySeq holds the ends of the redelivery delays, including those of earlier subscribers. See retries.go.
+	retryAtBySeq      map[uint64]time.Time
+	hasUnsavedRetries bool
 }
 
 // requeuedMessage is a message that waits to be delivered again.

@@ -127,6 +127,9 @@ func (s *Subscription) start() error {
 		return err
 	}
 	last, err := n.getFromLeader(map[string]any{"last_by_subj": q.subject})
+	if err == nil && last.seq > 0 {
+		err = n.loadRetries(q)
+	}
 	if err != nil {
 		return err
 	}

@@ -160,6 +160,7 @@ func (p *position) reconcile(length int, lastSeq uint64) {
 		for i := range p.requeued {
 			p.requeued[i].dueAt = time.Time{}
 		}
+		clear(p.retryAtBySeq)
 	}
 }
 

@@ -102,6 +102,7 @@ type dueTimers struct {
 	handoverSub *nats.Subscription
 	stop        chan struct{} // closed while mu is held
 	wg          sync.WaitGroup
+	restored    restoredRetries
 
 	mu         sync.Mutex
 	byConsumer map[consumerKey]*dueTimer // guarded by mu
@@ -122,9 +123,16 @@ type dueTimer struct {
 	waiting dueHeap
 }
 
-// Postpone makes JetStream redeliver a message at dueAt. The message must have just arrived. Postpone does not block.
-func (c *Client) Postpone(ackSubject string, dueAt time.Time) {
-	c.postpone(ackSubject, postponement{DueAt: dueAt.UnixNano()})
+// Postpone reports whether a message has arrived before its delivery delay or a restored retry delay has ended. If so,
+// it makes JetStream redeliver the message on time. The message must have just arrived. Postpone does not block.
+func (c *Client) Postpone(m *nats.Msg, info *message.DeliveryInfo) (isPostponed bool) {
+	retryAt := c.dueTimers.restored.take(info)
+	dueAt := max(retryAt, time.UnixMilli(message.DueTimeMillis(m.Header)).UnixNano())
+	if dueAt <= 0 || dueAt <= time.Now().UnixNano() {
+		return false
+	}
+	c.postpone(m.Reply, postponement{DueAt: dueAt, IsRetry: retryAt > 0})
+	return true
 }
 
 // postpone takes the sequence of p from ackSubject.

@@ -37,12 +37,16 @@ func (c *Client) stopDueTimers() {
 // there are too many for that timer, it prefers to pass them to another node.
 func (t *dueTimer) handOver() {
 	b := t.client.cfg.Broker
-	if !b.ControlConn.IsConnected() || !b.IsShared() && t.Consumer == DurableName { // A single node recreates that consumer.
+	if !b.ControlConn.IsConnected() {
 		return
 	}
 	ctx, cancel := t.client.WithTimeout(handoverTimeout)
 	defer cancel()
-	if t.refresh(ctx) != nil || t.info == nil || t.setFallbacks(ctx) != nil {
+	if t.refresh(ctx) != nil || t.info == nil {
+		return
+	}
+	isRecreatedAtStart := !b.IsShared() && t.Consumer == DurableName // See Client.Retries.
+	if isRecreatedAtStart || t.setFallbacks(ctx) != nil {
 		return
 	}
 	prefersPeer := b.IsShared() && t.info.NumAckPending > maxReliablePending
@@ -57,10 +61,19 @@ func (t *dueTimer) handOver() {
 			}
 			isAccepted = err == nil && string(response.Data) == "true"
 		}
-		if !isAccepted && t.nack(ctx, chunk, postponement.exactDelay) != nil {
+		if !isAccepted && t.nack(ctx, chunk, t.finalDelay) != nil {
 			return
 		}
 	}
+}
+
+// finalDelay returns the delay for JetStream's timer. A replica that loads a snapshot rounds the timer down to a whole
+// second, and a retry has no header that would keep it from being early.
+func (t *dueTimer) finalDelay(p postponement, now time.Time) time.Duration {
+	if isReplicated := !ElectedAt(t.info).IsZero(); isReplicated && p.IsRetry {
+		p.DueAt += int64(time.Second)
+	}
+	return p.exactDelay(now)
 }
 
 func (c *Client) acceptHandover(m *nats.Msg) {

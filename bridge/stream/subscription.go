@@ -399,9 +399,8 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		s.verifyConsumerAsync()
 		return true
 	}
-	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
+	if s.client.Postpone(m, info) {
 		s.consecutiveSkippedMessages++
-		s.client.Postpone(d.Reply, time.UnixMilli(dueAtMillis))
 		return true
 	}
 	deliveryCount := info.DeliveryCount - unseenCount

@@ -260,7 +260,7 @@ func staleMarkerPatterns(streamName string, target *targetStream, records map[st
 		id := strings.TrimPrefix(subject, stream.DedupMarkerSubject(streamName, ""))
 		if _, hasRecord := records[id]; hasRecord {
 			groupHasRecord[groupOf(id)] = true
-		} else {
+		} else if !strings.HasPrefix(id, stream.RetryMarkerPrefix) {
 			staleIDs = append(staleIDs, id)
 		}
 	}

@@ -53,6 +53,8 @@ var excludedScripts = []string{
 	"settings/max-age",
 	// A message that was requeued just before its consumer lost its leader returns after the ack wait.
 	"binding/survives",
+	// The scripts know how long a single node takes to restart. See TestRetryDelaysInCluster in test/external.
+	"delay/retry-restart-queue", "delay/retry-restart-dispatched", "delay/retry-restart-durable", "delay/retry-restart-session",
 }
 
 // TestConformance runs the conformance scripts on clusters, one for each configuration that the scripts need. The

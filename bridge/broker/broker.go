@@ -432,6 +432,7 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 		b.stopBlockSizing()
 		if b.IsCluster() {
 			b.cluster.lameDuckWG.Wait()
+			b.cluster.hold.wg.Wait()
 		}
 	}()
 	timer := time.NewTimer(timeout)

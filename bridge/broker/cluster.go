@@ -61,6 +61,7 @@ type embeddedCluster struct {
 	// wasCompared and loss are set by RecordComparison.
 	wasCompared atomic.Bool
 	loss        atomic.Pointer[error]
+	hold        replicaHold
 }
 
 // IsCluster reports whether the embedded server is part of a cluster.
@@ -198,7 +199,7 @@ func (b *Broker) connectCluster(opts *server.Options) (err error) {
 		return fmt.Errorf("connecting to the embedded NATS server (barrier connection): %w", err)
 	}
 	_, err = b.SystemConn.Subscribe(diskAlarmSubject, b.cluster.handleDiskAlarm)
-	return errors.Join(err, respondToBarriers(b.cluster.barrierConn))
+	return errors.Join(err, respondToBarriers(b.cluster.barrierConn), b.startGapChecks())
 }
 
 // HandOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for

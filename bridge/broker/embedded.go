@@ -157,6 +157,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	b.srv.SetLoggerV2(logger, false, false, false)
 	if b.IsCluster() {
 		b.startDiskWatchdog()
+		b.holdUncheckedReplicas()
 	}
 	defer LogProgress(b.log, "loading streams", "streams", &logger.loadedStreamCount)()
 	b.srv.Start()

@@ -56,6 +56,8 @@ type sample struct {
 	TakenAt time.Time `json:"taken_at"`
 	// HasCrashed is true if the node has started after a crash.
 	HasCrashed bool `json:"crashed,omitempty"`
+	// HasHeldReplicas is the result of Broker.HasHeldReplicas.
+	HasHeldReplicas bool `json:"held,omitempty"`
 	// ReplicaByGroup is keyed by the name of the Raft group, which changes when a stream is recreated.
 	ReplicaByGroup map[string]replica `json:"replicas"`
 

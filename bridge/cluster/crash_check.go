@@ -9,7 +9,7 @@ import (
 
 // crashCheck finds out whether a node's replicas have lost messages in a crash. NATS takes the messages of a missing
 // file for consumed, so such a replica seems to have removed more messages than the others. The map has an entry for
-// each Raft group that is still in doubt.
+// each Raft group that is still in doubt. Package broker keeps a replica that lacks messages from leading.
 type crashCheck map[string]*replicaCheck
 
 // replicaCheck is the check of one replica.
@@ -44,6 +44,8 @@ func (c crashCheck) update(replicaByGroup map[string]replica, h sampleHistory, n
 				isConfirmed = true
 			case other.removedCount() >= check.claim.removedCount():
 				isConfirmed = true
+			case samples[len(samples)-1].HasHeldReplicas:
+				// That node may lack messages of another stream. If both exited, the cluster would lose its majority.
 			// The other node must have applied every ack and purge behind the claim. Its own clock must have expired
 			// the same messages, and already one sample ago, in case that the node has just resumed from a pause.
 			case other.AppliedIndex >= check.claim.commitIndex && len(samples) > 1 &&

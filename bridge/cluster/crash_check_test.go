@@ -30,6 +30,7 @@ func TestCheckAfterCrash(t *testing.T) {
 		own, b, c              node // c is nil if that node is down
 		clockLag, pausedUntil  int  // of the other nodes
 		haveOthersCrashed      bool
+		areOthersHeld          bool
 		wantCompared, wantLoss int
 	}{
 		"equal":                             {own: full, b: full, c: full, wantLoss: never},
@@ -47,6 +48,7 @@ func TestCheckAfterCrash(t *testing.T) {
 			own: func(int) replica { r := state(5, 100); r.FirstSeq = 101; return r }, b: full, c: full, haveOthersCrashed: true,
 			wantCompared: never, wantLoss: 12,
 		},
+		"the others may lack messages too": {own: short, b: full, c: full, areOthersHeld: true, wantCompared: never, wantLoss: never},
 		"purge during the inspection": {
 			own: func(int) replica { r := state(5, 100); r.commitIndex++; return r }, b: full, c: full, wantCompared: never, wantLoss: never,
 		},
@@ -65,7 +67,7 @@ func TestCheckAfterCrash(t *testing.T) {
 				if other != nil && (second == 0 || second >= c.pausedUntil) {
 					history.add(sample{
 						Node: name, ReplicaByGroup: map[string]replica{"g": other(second)}, TakenAt: time.Unix(int64(second-c.clockLag), 0), receivedAt: now,
-						HasCrashed: c.haveOthersCrashed,
+						HasCrashed: c.haveOthersCrashed, HasHeldReplicas: c.areOthersHeld,
 					})
 				}
 			}

@@ -144,13 +144,14 @@ func (m *Monitor) watchStore(ctx context.Context) {
 		own := sample{Node: m.cfg.Broker.NodeName(), TakenAt: time.Now(), HasCrashed: len(m.cfg.Broker.UncheckedGroups) > 0, receivedAt: time.Now()}
 		store := InspectStore(m.cfg.Broker)
 		own.ReplicaByGroup = store.replicaByGroup
+		own.HasHeldReplicas = m.cfg.Broker.HasHeldReplicas()
 		m.publish(sampleSubject, own)
 		m.mu.Lock()
 		waitingCount, loss := check.update(own.ReplicaByGroup, m.samples, time.Now())
 		m.mu.Unlock()
 		store.NotCurrentCount += waitingCount
 		store.IsCurrent = store.IsCurrent && waitingCount == 0 && loss == nil
-		if store.IsCurrent || loss != nil {
+		if store.IsCurrent && !own.HasHeldReplicas || loss != nil {
 			m.cfg.Broker.RecordComparison(loss)
 		}
 		isHealthy := store.IsCurrent && store.IncompleteCount == 0

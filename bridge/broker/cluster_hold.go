@@ -1,0 +1,201 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// After a crash, a replica may lack a file, whose messages NATS takes for consumed. As the stream's leader, it would
+// pass that gap on to a replica that catches up. As the leader of a consumer, it would skip the messages. The node
+// therefore holds each unchecked replica and its consumers: they store entries and vote, but are Raft observers, which
+// neither campaign nor accept a leader transfer. cluster_gaps.go decides when a replica is released.
+
+const (
+	// holdInterval is how often new Raft groups are held. nats-server does not announce them.
+	holdInterval = 10 * time.Millisecond
+	// To share its log, a held replica waits up to maxCampaignDuration for the votes, and then leads for shareDuration.
+	maxCampaignDuration, shareDuration = 1500 * time.Millisecond, 500 * time.Millisecond
+)
+
+// replicaHold keeps the unchecked replicas of a server from leading. Its methods are safe for concurrent use.
+type replicaHold struct {
+	srv *server.Server
+	// ctx is done when the server has stopped, and wg tracks the goroutines that end with it.
+	ctx context.Context
+	wg  sync.WaitGroup
+
+	mu          sync.Mutex
+	isUnchecked map[string]bool                 // by the name of the Raft group
+	members     map[server.RaftNode]*raftMember // a group that NATS resets gets a new RaftNode
+}
+
+// raftMember is the server's member of a Raft group.
+type raftMember struct {
+	stream, consumer  string // both are empty for the metadata, and for a group in memory
+	isHeld, isSharing bool
+}
+
+// holdUncheckedReplicas starts to hold the replicas of UncheckedGroups. Call it before the server starts.
+func (b *Broker) holdUncheckedReplicas() {
+	if len(b.UncheckedGroups) == 0 {
+		return
+	}
+	h := &b.cluster.hold
+	ctx, cancel := context.WithCancel(context.Background())
+	h.srv = b.srv
+	h.ctx = ctx
+	h.isUnchecked = make(map[string]bool)
+	h.members = make(map[server.RaftNode]*raftMember)
+	for _, group := range b.UncheckedGroups {
+		h.isUnchecked[group] = true
+	}
+	h.wg.Go(func() {
+		b.srv.WaitForShutdown()
+		cancel()
+	})
+	b.repeatUntilCompared(holdInterval, func() { h.update() })
+}
+
+// repeatUntilCompared calls f in the background until the crash check has passed or the server has stopped.
+func (b *Broker) repeatUntilCompared(interval time.Duration, f func()) {
+	c := b.cluster
+	c.hold.wg.Go(func() {
+		defer warnAboutFields(b.log)
+		for !c.wasCompared.Load() || c.loss.Load() != nil {
+			f()
+			select {
+			case <-time.After(interval):
+			case <-c.hold.ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// HasHeldReplicas reports whether this node has started after a crash, and has replicas that may not lead yet.
+func (b *Broker) HasHeldReplicas() bool {
+	defer warnAboutFields(b.log)
+	return len(b.UncheckedGroups) > 0 && !b.cluster.wasCompared.Load() && len(b.cluster.hold.update()) > 0
+}
+
+// update holds and releases the server's Raft groups, and returns the groups of the held streams by stream name.
+func (h *replicaHold) update() (nodeByStream map[string]server.RaftNode) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	nodeByStream = make(map[string]server.RaftNode)
+	maps.DeleteFunc(h.members, func(node server.RaftNode, _ *raftMember) bool { return node.State() == server.Closed })
+	for group, node := range listRaftNodes(h.srv) {
+		if h.members[node] == nil {
+			h.members[node] = newRaftMember(node)
+		}
+		if m := h.members[node]; h.isUnchecked[group] && m.stream != "" && m.consumer == "" {
+			nodeByStream[m.stream] = node
+		}
+	}
+	for node, m := range h.members {
+		mustHold := nodeByStream[m.stream] != nil && !m.isSharing
+		if mustHold != m.isHeld {
+			m.isHeld = mustHold
+			node.SetObserver(mustHold)
+			if !mustHold && !hasOtherLeader(node) {
+				_ = node.Campaign() // It fails only if this node has become the leader.
+			}
+		}
+		if mustHold && node.State() == server.Leader {
+			_ = node.StepDown() // It fails only if this node is not the leader.
+		}
+	}
+	return nodeByStream
+}
+
+func newRaftMember(node server.RaftNode) *raftMember {
+	var labels map[string]string
+	if log := *typedField[server.WAL](node, "wal"); log.Type() == server.FileStorage {
+		readField(log, "mu", "cfg", func(v reflect.Value) { labels = v.Interface().(server.FileStreamInfo).Metadata })
+	}
+	return &raftMember{stream: labels["stream"], consumer: labels["consumer"]}
+}
+
+// hasOtherLeader reports whether another node has recently acted as the leader. An observer never forgets a leader.
+func hasOtherLeader(node server.RaftNode) bool {
+	for _, peer := range node.Peers() {
+		if peer.Current && peer.ID != node.ID() && peer.ID == node.GroupLeader() {
+			return true
+		}
+	}
+	return false
+}
+
+// release lets a stream's replica and its consumers lead from the next update on.
+func (h *replicaHold) release(group string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.isUnchecked, group)
+}
+
+func (h *replicaHold) isChecked(group string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.isUnchecked[group]
+}
+
+// shareLog copies the Raft log of a held stream or consumer to the other replicas. Raft elects no replica whose log is
+// behind, so they may be unable to lead without it. The replica wins an election for that, and steps down again. It
+// serves no request meanwhile, because ownerMu, the lock of the stream or consumer, is held.
+func (h *replicaHold) shareLog(node server.RaftNode, ownerMu *sync.RWMutex) {
+	ownerMu.Lock()
+	unlock := sync.OnceFunc(ownerMu.Unlock)
+	defer unlock()
+	defer time.AfterFunc(2*maxCampaignDuration+shareDuration, unlock).Stop() // The server must never stay blocked.
+	h.setSharing(node, true)
+	defer h.update()
+	defer h.setSharing(node, false)
+	for end := time.Now().Add(maxCampaignDuration); time.Now().Before(end); time.Sleep(holdInterval) {
+		if node.State() == server.Leader {
+			time.Sleep(shareDuration)
+			return
+		}
+	}
+}
+
+func (h *replicaHold) setSharing(node server.RaftNode, isSharing bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if m := h.members[node]; m != nil {
+		m.isSharing = isSharing
+	}
+}
+
+// listGroupLocks returns the lock of a stream, and the locks of its consumers by their Raft group. streamMu is nil if
+// the server has no such stream.
+func listGroupLocks(srv *server.Server, name string) (streamMu *sync.RWMutex, muByConsumer map[server.RaftNode]*sync.RWMutex) {
+	var stream any
+	visitStoreOwners(srv, func(owners reflect.Value, storeField string) {
+		if owner := owners.MapIndex(reflect.ValueOf(name)); storeField == "store" && owner.IsValid() {
+			stream = owner.Interface()
+		}
+	})
+	if stream == nil {
+		return nil, nil
+	}
+	var consumers []any
+	readField(stream, "mu", "consumers", func(v reflect.Value) {
+		for _, consumer := range v.Seq2() {
+			consumers = append(consumers, consumer.Interface())
+		}
+	})
+	muByConsumer = make(map[server.RaftNode]*sync.RWMutex)
+	for _, consumer := range consumers {
+		readField(consumer, "mu", "node", func(v reflect.Value) {
+			if node, isReplicated := v.Interface().(server.RaftNode); isReplicated {
+				muByConsumer[node] = typedField[sync.RWMutex](consumer, "mu")
+			}
+		})
+	}
+	return typedField[sync.RWMutex](stream, "mu"), muByConsumer
+}

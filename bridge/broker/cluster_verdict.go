@@ -10,8 +10,8 @@ import (
 const (
 	// missingReplicaTimeout is how long two unchecked replicas that agree wait for a replica that does not respond.
 	missingReplicaTimeout = 5 * time.Second
-	// A held replica leaves the others maxLeaderlessTime to elect a leader, or minLeaderlessTime if their Raft logs show
-	// that they cannot.
+	// A held replica leaves the others maxLeaderlessTime to elect a leader, or minLeaderlessTime if their Raft logs
+	// show that they cannot.
 	minLeaderlessTime, maxLeaderlessTime = 2 * time.Second, 10 * time.Second
 	// lastResortDelay is how long all replicas must have responded before one may lead despite an objection.
 	lastResortDelay = 2 * maxLeaderlessTime

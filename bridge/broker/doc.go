@@ -11,6 +11,7 @@
 //   - Its store: group_commit.go, disk.go, disk_alarm.go, damage.go, health.go, incomplete_batch.go, watermarks.go,
 //     block_size.go, file_stores.go and lock_unix.go.
 //   - A cluster of embedded servers: cluster.go, cluster_options.go and fast_failover.go.
+//   - The replicas of a cluster node after a crash: cluster_hold.go, cluster_gaps.go and cluster_verdict.go.
 //   - An external server: external.go, conn_group.go and jetstream_probe.go.
 //
 // This package is not a supported API and may change in any release.

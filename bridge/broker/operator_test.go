@@ -10,7 +10,8 @@ import (
 )
 
 // newOperatorSetup creates a NATS operator, an account with JetStream, and a user in that account. It returns the
-// matching server configuration and the user's credentials file. If tiers are given, such as "R1", the account has only those.
+// matching server configuration and the user's credentials file. If tiers are given, such as "R1", the account has
+// only those.
 func newOperatorSetup(t *testing.T, tiers ...string) (config string, creds []byte) {
 	t.Helper()
 	withPublicKey := func(p nkeys.KeyPair, err error) (nkeys.KeyPair, string) {

@@ -15,7 +15,7 @@ import (
 // refusals lists the parts of the ERROR messages with which the server may refuse a frame. Other errors fail the test.
 var refusals = []string{
 	"store.max_bytes", "queue full", "limits.queues", "x-dead-letter-exchange", "its queue exists without",
-	"already exists with a different selector", "max_age",
+	"already exists with a different selector", "max_age", "would delete messages that this header keeps",
 }
 
 // requeueDelay is long enough for a requeue, which can wait 20 ms for a lingering pull.

@@ -15,7 +15,7 @@ func TestJournalIsReplayed(t *testing.T) {
 	t.Parallel()
 	srv, dir := testserver.StartWithEnv(t, natstest.DiskDir(t), nil, "--nats-embedded-durability", "fsync"), t.TempDir()
 	c := rig.Connect(t, srv.TCPAddr)
-	env := []string{"DATA=" + srv.StoreDir(), "BLOCK=jetstream/*/streams/Q_*/msgs/1.blk", "JOURNAL=jetstream/.natstomp/journal"}
+	env := []string{"DATA=" + srv.StoreDir(), "BLOCK=jetstream/*/streams/Q_*/msgs/1.blk", "JOURNAL=jetstream/$G/.natstomp/journal"}
 	if _, err := runInShell(t, srv.StoreDir(), `test "$(stat -c %W .)" -gt 0; test "$(stat -fc %T .)" != tmpfs`); err != nil ||
 		strings.Contains(srv.Log(), "cannot use chattr") {
 		t.Skip("natstomp uses no journal on this file system")
@@ -33,6 +33,8 @@ func TestJournalIsReplayed(t *testing.T) {
 	srv.Kill()
 	expectOutput(`cp synced "$DATA"/$BLOCK; cp -R "$DATA" copy`, "")
 	expectOutput(`natstomp backup backup.zip --data-dir copy; diff -r "$DATA" copy`, "3 messages, 1 queue")
+	// Earlier builds kept the journal in another place.
+	expectOutput(`mv "$DATA"/jetstream/?G/.natstomp "$DATA"/jetstream; natstomp backup backup.zip --data-dir "$DATA"`, "3 messages, 1 queue")
 	if err := srv.Restart(); err != nil {
 		t.Fatal(err)
 	}
@@ -43,6 +45,7 @@ func TestJournalIsReplayed(t *testing.T) {
 	}
 
 	expectOutput(`LC_ALL=C sed -i s/two/2wo/ copy/$JOURNAL; ! natstomp backup backup.zip --data-dir copy`, "the journal copy/")
+	expectOutput(`mv copy/jetstream/?G/.natstomp copy/jetstream`, "")
 	damaged := testserver.StartWithEnv(t, dir+"/copy", nil)
 	damaged.Kill() // The report must outlast the start that found the damage.
 	if err := damaged.Restart(); err != nil {

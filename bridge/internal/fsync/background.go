@@ -139,9 +139,6 @@ func (s *Syncer) readStreamPaths() (map[string]bool, error) {
 	}
 	paths := make(map[string]bool)
 	for _, account := range accountDirs {
-		if account.Name() == journalDirName {
-			continue
-		}
 		s.watcher.watch(&s.isStreamListCurrent, filepath.Join(s.dir, account.Name()), "streams")
 		streamDirs, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -11,8 +11,8 @@
 // Start with syncer.go, which manages the waiters. background.go and watch_linux.go find the changed streams, and
 // stream.go and dir.go find the changed files. missing_files.go handles streams whose files are not found or were
 // deleted. journal.go lets the appends to many streams share one disk write, and aio_linux.go syncs many files at once.
-// rewrite_linux.go protects compacted blocks. After a crash, journal_replay.go completes the blocks, and gaps.go
-// examines them.
+// rewrite_linux.go protects compacted blocks, and settings.go changed settings. After a crash, journal_replay.go
+// completes the blocks, and gaps.go examines them.
 //
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.

@@ -56,5 +56,9 @@ func (*compactionGuard) close() {}
 
 func enableSyncWrites(string) error { return nil }
 
+func setSyncAttribute(string, bool) (bool, error) { return false, nil }
+
+func protectTempFile(string, int) error { return nil }
+
 // RefusesSyncAttribute always returns false on this platform, where the attribute is not used.
 func RefusesSyncAttribute(string) bool { return false }

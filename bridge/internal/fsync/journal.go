@@ -33,8 +33,9 @@ import (
 const (
 	// JournalBytes is the size of the journal.
 	JournalBytes = 16 << 20
-	// journalPath is relative to the "jetstream" directory, so that no copy of the streams lacks the journal.
-	journalPath    = journalDirName + "/journal"
+	// journalPath is relative to the "jetstream" directory, so that no copy of the streams lacks the journal. It is
+	// inside an account, because the health check of nats-server takes each entry of "jetstream" for an account.
+	journalPath    = "$G/" + journalDirName + "/journal"
 	journalDirName = ".natstomp"
 	journalMagic   = "natstomp journal"
 
@@ -94,7 +95,7 @@ func (s *Syncer) OpenJournal() (err error) {
 		err = j.startLap()
 	}
 	if err == nil {
-		err = errors.Join(os.Rename(path+".new", path), SyncDir(filepath.Dir(path)), SyncDir(s.dir))
+		err = errors.Join(os.Rename(path+".new", path), syncJournalDirs(s.dir))
 	}
 	if err != nil {
 		err, j.file = errors.Join(err, j.file.Close(), os.RemoveAll(path+".new")), nil
@@ -270,9 +271,15 @@ func (s *Syncer) closeJournal() error {
 	if j.file = nil; err != nil {
 		return err
 	}
-	return removeJournal(s.dir)
+	return removeJournal(filepath.Join(s.dir, journalPath))
 }
 
-func removeJournal(dir string) error {
-	return errors.Join(os.Remove(filepath.Join(dir, journalPath)), SyncDir(filepath.Join(dir, journalDirName)))
+func removeJournal(path string) error {
+	return errors.Join(os.Remove(path), SyncDir(filepath.Dir(path)))
+}
+
+// syncJournalDirs syncs the directories from that of the journal up to dir, the "jetstream" directory.
+func syncJournalDirs(dir string) error {
+	journalDir := filepath.Dir(filepath.Join(dir, journalPath))
+	return errors.Join(SyncDir(journalDir), SyncDir(filepath.Dir(journalDir)), SyncDir(dir))
 }

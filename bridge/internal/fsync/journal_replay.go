@@ -21,7 +21,39 @@ const DamagedJournalPath = journalPath + ".damaged"
 //
 // Of a damaged journal, it replays the intact batches. The caller must report the file at DamagedJournalPath.
 func ReplayJournal(dir string, log *slog.Logger) error {
-	path := filepath.Join(dir, journalPath)
+	return errors.Join(replayJournalFile(dir, filepath.Join(dir, journalPath), log), replayFormerJournal(dir, log))
+}
+
+// replayFormerJournal replays and removes the journal of an earlier build, whose directory is directly in dir. The
+// file stays there until its blocks are on disk.
+func replayFormerJournal(dir string, log *slog.Logger) error {
+	formerDir := filepath.Join(dir, journalDirName)
+	if _, err := os.Stat(formerDir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := replayJournalFile(dir, filepath.Join(formerDir, filepath.Base(journalPath)), log); err != nil {
+		return err
+	}
+	err := keepDamagedJournal(dir, filepath.Join(formerDir, filepath.Base(DamagedJournalPath)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.RemoveAll(formerDir)
+}
+
+// keepDamagedJournal moves the file at path to DamagedJournalPath.
+func keepDamagedJournal(dir, path string) error {
+	target := filepath.Join(dir, DamagedJournalPath)
+	if err := os.MkdirAll(filepath.Dir(target), 0o750); err != nil {
+		return err
+	}
+	if err := os.Rename(path, target); err != nil {
+		return err
+	}
+	return errors.Join(syncJournalDirs(dir), SyncDir(filepath.Dir(path)))
+}
+
+func replayJournalFile(dir, path string, log *slog.Logger) error {
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -51,12 +83,12 @@ func ReplayJournal(dir string, log *slog.Logger) error {
 	}
 	log.Info("replayed the journal", "completed_files", completedCount)
 	if lap.isDamaged {
-		return errors.Join(os.Rename(path, filepath.Join(dir, DamagedJournalPath)), SyncDir(filepath.Dir(path)))
+		return keepDamagedJournal(dir, path)
 	}
 	if lap.hasTornWrite {
 		log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", path)
 	}
-	return removeJournal(dir)
+	return removeJournal(path)
 }
 
 // tail is data, including its anchor, that belongs at an offset in a block.

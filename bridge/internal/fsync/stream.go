@@ -16,6 +16,7 @@ import (
 const (
 	blockDirName     = "msgs"
 	consumersDirName = "obs"
+	batchesDirName   = "batches"
 )
 
 // maxConsumerCreationTime is how long a consumer's directory may be unchanged and lack its configuration before the
@@ -127,7 +128,13 @@ func (st *trackedStream) syncChanges(includeConsumerState bool) error {
 	if st.isLost.Load() {
 		return fs.ErrNotExist
 	}
-	wasListedAgain, err := st.configDir.sync()
+	wasListedAgain, err := st.configDir.refreshListing()
+	if err == nil && wasListedAgain {
+		err = guardStreamSettings(st.dir)
+	}
+	if err == nil {
+		err = st.configDir.syncListedFiles(wasListedAgain)
+	}
 	if err != nil {
 		return err
 	}
@@ -178,17 +185,6 @@ func (st *trackedStream) syncBlocks() error {
 	return nil
 }
 
-// GuardQueues protects the compactions of the queues in dir, the "jetstream" directory of a server that runs without a
-// Syncer. Their spares would last for only one compaction.
-func GuardQueues(dir string) (err error) {
-	pattern := globalAccountStreamsDir + QueueStreamPrefix + "*/" + blockDirName
-	blockDirs, _ := fs.Glob(os.DirFS(dir), pattern) // The pattern is valid.
-	for _, blockDir := range blockDirs {
-		err = errors.Join(err, enableSyncWrites(filepath.Join(dir, blockDir)))
-	}
-	return err
-}
-
 // hasOutgrownSpares reports whether the newest block was too large for its spares at its last sync.
 func (d *trackedDir) hasOutgrownSpares() bool {
 	info := d.infoAtLastSync[d.fileNames[len(d.fileNames)-1]]
@@ -235,9 +231,7 @@ func (d *trackedDir) isRecreatedConsumer() bool {
 // syncNewConsumer syncs all files of a consumer that is not tracked yet, and returns its tracker.
 func (st *trackedStream) syncNewConsumer(name string) (*trackedDir, error) {
 	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanentFile}
-	// JetStream updates a consumer's state file by renaming a new file over it. Synchronous writes keep a power cut
-	// from leaving the renamed file empty.
-	if err := enableSyncWrites(d.path); err != nil {
+	if err := guardSettings(d.path); err != nil {
 		return nil, err
 	}
 	if _, err := d.sync(); err != nil {

@@ -97,6 +97,7 @@ type Broker struct {
 	isStoreInRAM    bool                             // the store directory is on a RAM file system such as tmpfs
 	syncer          *fsync.Syncer                    // nil if natstomp does not sync the store itself
 	streamsToRepair map[string]time.Time             // the result of nodestore.PrepareAfterCrash
+	removalsMu      sync.Mutex                       // keeps SaveRemovals from replacing a list with an older one
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks    // guarded by watermarksMu once Start has returned
 	recordedStreams []string              // guarded by watermarksMu; the names passed to RecordStream
@@ -152,6 +153,7 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		return nil, err
 	}
 	b.dropIncompleteBatches(ctx)
+	b.repeatRemovals()
 	return b, nil
 }
 
@@ -190,7 +192,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 		}
 	}
 	js, err := jetstream.New(b.ControlConn.Conn, jetstream.WithClientTrace(&jetstream.ClientTrace{RequestSent: b.AnnounceAPIRequest}))
-	b.JS = newLockedJetStream(js, b.AwaitDurable, func(stream string) {
+	b.JS = newLockedJetStream(js, b.syncStream, func(stream string) {
 		if b.syncer != nil {
 			b.syncer.ForgetStream(stream)
 		}

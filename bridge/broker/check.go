@@ -62,14 +62,18 @@ const changeKeyAdvice = `to add, change or remove a key or to change the cipher,
 // checkEncryptionKey returns an error if the server would ignore or convert a stream. It converts files in place, so a
 // crash during that start would destroy messages. See also TestKeyChangeHidesUnusedStream in test/natsserver.
 func (b *Broker) checkEncryptionKey(opts *server.Options) error {
+	if streamDir, difference := nodestore.FindOtherEncryption(b.storeDir, b.encryption(opts)); streamDir != "" {
+		return fmt.Errorf("%s %s; use the jetstream block of nats.embedded.config_file that the data was written with; %s",
+			streamDir, difference, changeKeyAdvice)
+	}
+	return nil
+}
+
+func (b *Broker) encryption(opts *server.Options) nodestore.Encryption {
 	// The server reads a key from a TPM only when it starts, and another minor version may use it differently.
 	e := nodestore.Encryption{IsEnabled: opts.JetStreamKey != "" || opts.JetStreamTpm.KeysFile != "", UsesAES: opts.JetStreamCipher == server.AES}
 	if b.hasKnownMinorVersion() {
 		e.Key = opts.JetStreamKey
 	}
-	if streamDir, difference := nodestore.FindOtherEncryption(b.storeDir, e); streamDir != "" {
-		return fmt.Errorf("%s %s; use the jetstream block of nats.embedded.config_file that the data was written with; %s",
-			streamDir, difference, changeKeyAdvice)
-	}
-	return nil
+	return e
 }

@@ -157,14 +157,15 @@ func (b *Broker) checkFailure() error {
 	if b.IsCluster() && b.cluster.loss.Load() != nil {
 		return *b.cluster.loss.Load()
 	}
-	if failure := b.serverLog.diskFailure.Load(); failure != nil {
+	if failure := b.findDiskFailure(); failure != nil {
 		if b.IsCluster() {
 			return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%w); "+
-				"free up space or repair the disk, then restart the node", *failure)
+				"free up space or repair the disk, then restart the node", failure)
 		}
-		if strings.Contains((*failure).Error(), syscall.ENOSPC.Error()) && b.disk != nil && b.disk.checkFreeSpace() == nil {
-			return fmt.Errorf("the embedded NATS server stopped a stream while the disk was full (%w); "+
-				"there is space again, so restart the node", *failure)
+		isDiskBroken := b.syncError() != nil || errors.Is(failure, syscall.EIO)
+		if !isDiskBroken && b.disk != nil && b.disk.checkFreeSpace() == nil {
+			return fmt.Errorf("the embedded NATS server stopped a stream after a failed write (%w); "+
+				"the disk has space, so restart the node", failure)
 		}
 	}
 	if !b.srv.JetStreamEnabled() {
@@ -174,10 +175,29 @@ func (b *Broker) checkFailure() error {
 	return nil
 }
 
-// isDiskFailure reports whether the server has logged that it gave up a stream, a consumer or a Raft log after a failed
-// system call. Errors about opening a block have only the call's text. A missing file means that a deletion is running.
+// findDiskFailure returns the first error after which the server has given up a stream, a consumer or a Raft log. The
+// server often replaces the error of a system call with a text of its own, and it also logs errors of stores that it is
+// deleting. After such a log entry, findDiskFailure therefore asks the stores.
+func (b *Broker) findDiskFailure() error {
+	defer warnAboutFields(b.log)
+	if b.serverLog.diskFailure.Load() == nil && b.serverLog.hasNewWriteError.Swap(false) {
+		if err := findWriteError(b.srv); err != nil {
+			b.serverLog.diskFailure.CompareAndSwap(nil, &err)
+		}
+	}
+	if failure := b.serverLog.diskFailure.Load(); failure != nil {
+		return *failure
+	}
+	return nil
+}
+
+// isWriteError reports whether the server logs that it gives up a stream, a consumer or a Raft log.
+func isWriteError(format string) bool {
+	return strings.Contains(strings.ToLower(format), "critical write error")
+}
+
+// isDiskFailure is like isWriteError, but requires a failed system call. A missing file means that a deletion is
+// running.
 func isDiskFailure(format string, err error) bool {
-	return err != nil && strings.Contains(strings.ToLower(format), "critical write error") &&
-		(errors.As(err, new(syscall.Errno)) || strings.Contains(err.Error(), " msg block file")) &&
-		!errors.Is(err, fs.ErrNotExist) && !strings.HasSuffix(err.Error(), syscall.ENOENT.Error())
+	return isWriteError(format) && errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist)
 }

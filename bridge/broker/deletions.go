@@ -50,6 +50,7 @@ func (r deletionRecorder) CreateConsumer(ctx context.Context, stream string, cfg
 	if err != nil {
 		return nil, err
 	}
+	_ = nodestore.KeepFirstPosition(r.storeDir, stream, cfg.Durable) // The consumer may be in memory, or not new.
 	return consumer, nodestore.SyncDescription(r.storeDir, stream, cfg.Durable)
 }
 

@@ -77,15 +77,19 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err := b.inspectStore(); err != nil {
 		return nil, err
 	}
+	hasCrashed := !nodestore.HasFileList(dir)
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
+	}
+	if err == nil && b.hasKnownMinorVersion() {
+		err = repairBlocks(dir, b.encryption(opts), hasCrashed)
 	}
 	switch {
 	case err != nil:
 	case b.IsCluster():
 		err = nodestore.DiscardConsumerStates(dir)
 	case b.hasVerifiedServer(): // Another version may have other files.
-		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
+		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.RestorePositions(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
 	case b.hasKnownMinorVersion():
 		err = nodestore.CheckEncryptedConsumers(dir)
 	}
@@ -93,6 +97,17 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 		err = nodestore.PrepareForServer(dir, b.serverVersion, verifiedServerVersions, b.log)
 	}
 	return opts, err
+}
+
+// repairBlocks removes the blocks and records that the server would misread.
+func repairBlocks(dir string, e nodestore.Encryption, hasCrashed bool) (err error) {
+	if e.IsEnabled {
+		err = nodestore.RemoveKeylessBlocks(dir)
+	}
+	if err == nil && hasCrashed {
+		err = nodestore.RemoveFalseTombstones(dir, e)
+	}
+	return err
 }
 
 // openStoreDir creates and locks the store directory. It leaves a directory that it cannot read untouched.
@@ -321,10 +336,11 @@ func loginOption(opts *server.Options, username string) nats.Option {
 type serverLogAdapter struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
-	diskFailure  atomic.Pointer[error]        // the first error for which isDiskFailure is true
+	diskFailure  atomic.Pointer[error]        // the first error after which the server has given up a store
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 
 	loadedStreamCount atomic.Int64
+	hasNewWriteError  atomic.Bool // set when isWriteError is true, and cleared by Broker.findDiskFailure
 	wasRemoved        atomic.Bool // set when the server logs its removal from the cluster, and by Broker.FailAsRemoved
 }
 
@@ -376,6 +392,9 @@ func (l *serverLogAdapter) Errorf(format string, v ...any) {
 		if isDiskFailure(format, err) {
 			l.diskFailure.CompareAndSwap(nil, &err)
 		}
+	}
+	if isWriteError(format) {
+		l.hasNewWriteError.Store(true)
 	}
 	l.write(slog.LevelError, format, v)
 }

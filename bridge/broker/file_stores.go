@@ -19,7 +19,7 @@ import (
 // warnAboutFields turns such a panic into a warning. It must be deferred.
 func warnAboutFields(log *slog.Logger) {
 	if cause := recover(); cause != nil {
-		log.Warn("this nats-server version lacks a field; backlogs need more memory, or failover is slower", "err", fmt.Sprint(cause))
+		log.Warn("this nats-server version lacks a field; backlogs need more memory, or recovery from failures is slower", "err", fmt.Sprint(cause))
 	}
 }
 
@@ -46,8 +46,13 @@ func readField(owner any, lockName, name string, read func(reflect.Value)) {
 // storeField of each element is set before the element is added, and never changes.
 func visitStoreOwners(srv *server.Server, visit func(owners reflect.Value, storeField string)) {
 	readField(srv, "rnMu", "raftNodes", func(groups reflect.Value) { visit(groups, "wal") })
+	visitStreams(srv.GlobalAccount(), visit)
+}
+
+// visitStreams is like visitStoreOwners, for the streams of one account.
+func visitStreams(account *server.Account, visit func(owners reflect.Value, storeField string)) {
 	var jetStream any
-	readField(srv.GlobalAccount(), "mu", "js", func(js reflect.Value) { jetStream = js.Interface() })
+	readField(account, "mu", "js", func(js reflect.Value) { jetStream = js.Interface() })
 	if !reflect.ValueOf(jetStream).IsNil() {
 		readField(jetStream, "mu", "streams", func(streams reflect.Value) { visit(streams, "store") })
 	}
@@ -89,6 +94,26 @@ func findStreamStore(srv *server.Server, name string) (store server.StreamStore)
 		}
 	})
 	return store
+}
+
+// findWriteError returns the error that has stopped a stream of any account or a Raft log, or nil if there is none.
+func findWriteError(srv *server.Server) (err error) {
+	var stores []any
+	collect := func(owners reflect.Value, storeField string) {
+		for _, owner := range owners.Seq2() {
+			stores = append(stores, field(owner.Interface(), storeField).Elem().Interface())
+		}
+	}
+	readField(srv, "rnMu", "raftNodes", func(groups reflect.Value) { collect(groups, "wal") })
+	for _, account := range typedField[sync.Map](srv, "accounts").Range {
+		visitStreams(account.(*server.Account), collect)
+	}
+	for _, store := range stores {
+		if err == nil && store != nil && store.(server.WAL).Type() == server.FileStorage {
+			readField(store, "mu", "werr", func(v reflect.Value) { err, _ = v.Interface().(error) })
+		}
+	}
+	return err
 }
 
 // fileStore points to the fields of a result of listFileStores.

@@ -166,6 +166,14 @@ func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
 	if !b.SyncsBeforePubAck() {
 		return nil
 	}
+	return b.syncStream(ctx, stream)
+}
+
+// syncStream is like AwaitDurable, but also waits at the durability level "os".
+func (b *Broker) syncStream(ctx context.Context, stream string) error {
+	if b.syncer == nil {
+		return nil
+	}
 	done := make(chan error, 1)
 	b.syncer.NotifyWhenSynced(stream, func(err error) { done <- err })
 	select {

@@ -11,7 +11,8 @@ import (
 // lockedJetStream wraps the JetStream API of the embedded server, for three purposes:
 //   - It prevents a consumer from being created while its stream is being updated. In nats-server 2.15, these two
 //     operations have a data race on the stream's configuration. No test can provoke it reliably.
-//   - It waits until new streams and durable consumers are on disk, so that they are as durable as messages.
+//   - It waits until new streams and durable consumers are on disk, so that no message or position outlasts their
+//     settings. It also waits before an update, because a sync makes the update safe against a power cut.
 //   - It reports the deletion of a stream, so that the removal of its files is expected.
 type lockedJetStream struct {
 	jetstream.JetStream
@@ -43,6 +44,9 @@ func (s *lockedJetStream) UpdateStream(ctx context.Context, cfg jetstream.Stream
 	lock := s.lockFor(cfg.Name)
 	lock.Lock()
 	defer lock.Unlock()
+	if err := s.awaitDurable(ctx, cfg.Name); err != nil {
+		return nil, err
+	}
 	st, err := s.JetStream.UpdateStream(ctx, cfg)
 	if err == nil {
 		err = s.awaitDurable(ctx, cfg.Name)
@@ -69,4 +73,14 @@ func (s *lockedJetStream) CreateConsumer(ctx context.Context, stream string, cfg
 		err = s.awaitDurable(ctx, stream)
 	}
 	return c, err
+}
+
+// UpdateConsumer implements jetstream.JetStream.
+func (s *lockedJetStream) UpdateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	if !cfg.MemoryStorage {
+		if err := s.awaitDurable(ctx, stream); err != nil {
+			return nil, err
+		}
+	}
+	return s.JetStream.UpdateConsumer(ctx, stream, cfg)
 }

@@ -38,11 +38,9 @@ func TestServerSyncErrorFailsSyncer(t *testing.T) {
 func TestIsDiskFailure(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]bool{
-		&fs.PathError{Op: "write", Err: syscall.EIO}:                           true,
-		&fs.PathError{Op: "open", Err: syscall.ENOENT}:                         false,
-		errors.New("Error creating msg block file: " + syscall.ENOSPC.Error()): true,
-		errors.New("Error creating msg block file: " + syscall.ENOENT.Error()): false,
-		errors.New("expected sequence does not match store"):                   false,
+		&fs.PathError{Op: "write", Err: syscall.EIO}:         true,
+		&fs.PathError{Op: "open", Err: syscall.ENOENT}:       false,
+		errors.New("expected sequence does not match store"): false,
 	} {
 		if got := isDiskFailure("Critical write error: %v", err); got != want {
 			t.Errorf("%v: got %t, want %t", err, got, want)

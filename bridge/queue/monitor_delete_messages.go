@@ -17,6 +17,7 @@ import (
 // the queue. It returns the number of removed messages, even after an error. The queue must not be a bound queue.
 func (m *Monitor) DeleteMessages(ctx context.Context, route router.Route, ids []stream.MessageID) (deletedCount int, err error) {
 	streamName := m.streamOf(route)
+	defer m.cfg.Broker.SaveRemovals(streamName)
 	for _, id := range ids {
 		exists, err := stream.ContainsMessage(ctx, m.cfg.Broker, streamName, route.Subject, route.Channel, id)
 		if exists {

@@ -38,6 +38,7 @@ func (m *Monitor) Purge(ctx context.Context, route router.Route, hidden router.H
 	if err != nil {
 		return 0, fmt.Errorf("purging stream %s: %w", streamName, err)
 	}
+	m.cfg.Broker.SaveRemovals(streamName)
 	return purgedCount, nil
 }
 

@@ -229,6 +229,9 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 		m.result.MovedCount += movedCount
 		m.log.cfg.Bridge.Queues.CountRemoved(m.channel, uint64(movedCount))
 		m.passedOver, m.err = append(m.passedOver, unmoved...), err
+		if tx.isMove && movedCount > 0 {
+			m.log.cfg.Broker.SaveRemovals(m.stream.Config.Name)
+		}
 	}
 }
 

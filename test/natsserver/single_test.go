@@ -126,3 +126,42 @@ func TestPurgeForgetsNak(t *testing.T) {
 	check(t, err)
 	expectDefect(t, metadata.Sequence.Stream != 2, "2.15.4", "storedtopic.consumerActivity must stay for older external servers")
 }
+
+// TestBlockWithoutKeyHidesStream adds an empty block to an encrypted stream. A crash between the creation of a block
+// and that of its key leaves the same files.
+//
+// Expected: the stream is recovered. Actual: the server cannot convert an empty block, and starts without the stream.
+func TestBlockWithoutKeyHidesStream(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{JetStreamKey: "secret"})
+	n.createStream(jetstream.StreamConfig{Name: "S"})
+	n.publish(1, 10)
+	n.stop()
+	check(t, os.WriteFile(n.streamFile("msgs/2.blk"), nil, 0o600))
+	n.start()
+	_, err := n.js.Stream(t.Context(), "S")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.RemoveKeylessBlocks can be removed")
+}
+
+// TestCompactionDeletesLastMessage deletes all messages but the last, so that their tombstones fill a block. It waits
+// until the server has removed that block, and crashes the server.
+//
+// Expected: the last message is still there. Actual: it is gone. An empty block ends with the stream's last sequence,
+// so the server writes a tombstone for that sequence when it removes the block.
+func TestCompactionDeletesLastMessage(t *testing.T) {
+	t.Parallel()
+	const count = 2200 // With this MaxBytes, a block holds 1,066 tombstones.
+	n := startServer(t, server.Options{SyncInterval: 100 * time.Millisecond})
+	s := n.createStream(jetstream.StreamConfig{Name: "S", MaxBytes: 100_000})
+	n.publish(count, 0)
+	for seq := uint64(1); seq < count; seq++ {
+		check(t, s.DeleteMsg(t.Context(), seq))
+	}
+	waitUntil(t, "the block of tombstones is removed", func() bool {
+		_, err := os.Stat(n.streamFile("msgs/4.blk"))
+		return err != nil
+	})
+	n.crash()
+	n.start()
+	expectDefect(t, n.state().Msgs == 0, "2.15.4", "nodestore.RemoveFalseTombstones can be removed once no data of an older version is read")
+}

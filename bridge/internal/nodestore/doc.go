@@ -5,4 +5,6 @@
 // blocks, and file_list.go notices missing files. replica.go and consumers.go prepare the data of a cluster node,
 // and stream_config.go that of a single node. copy.go turns the former into the latter, for a backup.
 // leftovers.go removes what a crash has left of a creation or deletion, and unloaded.go finds what NATS cannot load.
+// positions.go restores the position of a durable subscription, tombstones.go keeps a crash from deleting a message,
+// and removals.go keeps it from bringing one back.
 package nodestore

@@ -5,10 +5,14 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
+	"golang.org/x/crypto/chacha20"
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
@@ -37,16 +41,16 @@ func FindOtherEncryption(dir string, e Encryption) (streamDir, difference string
 			return streamDir, "is encrypted, but no key is configured"
 		case e.UsesAES != (len(keyFile) < chaChaKeyFileSize):
 			return streamDir, "is encrypted with another cipher"
-		case e.Key != "" && !e.canDecrypt(keyFile, account+stream):
+		case e.Key != "" && e.openKeyFile(keyFile, account+stream) == nil:
 			return streamDir, "is encrypted with another key"
 		}
 	}
 	return "", ""
 }
 
-// canDecrypt reports whether e.Key decrypts the key file of a stream. owner is the name of the account, followed by the
-// name of the stream.
-func (e Encryption) canDecrypt(keyFile []byte, owner string) bool {
+// openKeyFile returns the seed in a key file, or nil if e.Key does not decrypt it. owner is the name of the account,
+// followed by the name of the stream or block.
+func (e Encryption) openKeyFile(keyFile []byte, owner string) (seed []byte) {
 	mac := hmac.New(sha256.New, []byte(e.Key))
 	mac.Write([]byte(owner))
 	c, err := chacha20poly1305.NewX(mac.Sum(nil))
@@ -54,10 +58,37 @@ func (e Encryption) canDecrypt(keyFile []byte, owner string) bool {
 		block, _ := aes.NewCipher(mac.Sum(nil)) // The size of the key is valid.
 		c, err = cipher.NewGCMWithNonceSize(block, aes.BlockSize)
 	}
+	if err == nil && len(keyFile) >= aesKeyFileSize {
+		seed, _ = c.Open(nil, keyFile[:c.NonceSize()], keyFile[c.NonceSize():], nil) // The seed is nil after an error.
+	}
+	return seed
+}
+
+// cryptBlock decrypts or encrypts a block of a stream in place, and reports whether it has the key. Without
+// encryption, it changes nothing and returns true.
+func (e Encryption) cryptBlock(streamDir string, number int, block []byte) bool {
+	if !e.IsEnabled {
+		return true
+	}
+	keyFile, _ := os.ReadFile(blockKeyPath(streamDir, number)) // A missing file gives no seed.
+	account := filepath.Base(filepath.Dir(filepath.Dir(streamDir)))
+	seed := e.openKeyFile(keyFile, fmt.Sprintf("%s%s:%d", account, filepath.Base(streamDir), number))
+	if e.UsesAES {
+		c, err := aes.NewCipher(seed)
+		if err == nil {
+			cipher.NewCTR(c, keyFile[:aes.BlockSize]).XORKeyStream(block, block)
+		}
+		return err == nil
+	}
+	c, err := chacha20.NewUnauthenticatedCipher(seed, keyFile[:min(len(keyFile), chacha20.NonceSizeX)])
 	if err == nil {
-		_, err = c.Open(nil, keyFile[:c.NonceSize()], keyFile[c.NonceSize():], nil)
+		c.XORKeyStream(block, block)
 	}
 	return err == nil
+}
+
+func blockKeyPath(storeDir string, number int) string {
+	return strings.TrimSuffix(blockPath(storeDir, number), ".blk") + ".key"
 }
 
 // hasEncryptedDescription reports whether a stream or consumer has a key file, and a description that is long enough to
@@ -80,4 +111,20 @@ func CheckEncryptedConsumers(dir string) error {
 		}
 	}
 	return nil
+}
+
+// RemoveKeylessBlocks removes the empty blocks without a key file from the data directory dir, which must be encrypted.
+// nats-server creates a block before its key. After a crash between the two, version 2.15.3 takes the block for plain
+// text, fails to convert it, and ignores its stream. See TestBlockWithoutKeyHidesStream in test/natsserver.
+func RemoveKeylessBlocks(dir string) (err error) {
+	for _, storeDir := range allStreamDirs(dir) {
+		for _, number := range blockNumbers(storeDir) {
+			path := blockPath(storeDir, number)
+			_, keyErr := os.Stat(blockKeyPath(storeDir, number))
+			if info, statErr := os.Stat(path); statErr == nil && info.Size() == 0 && errors.Is(keyErr, fs.ErrNotExist) {
+				err = errors.Join(err, os.Remove(path))
+			}
+		}
+	}
+	return err
 }

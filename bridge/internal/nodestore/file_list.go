@@ -72,11 +72,18 @@ func syncIfRecent(path string) error {
 }
 
 // RemoveFileList removes the result of SaveFileList, if there is one. Call it before the NATS server starts.
-func RemoveFileList(dir string) error { return removeAndSync(filepath.Join(dir, fileListPath)) }
+// It also removes an unfinished list, which would fail the health check of the server.
+func RemoveFileList(dir string) error {
+	path := filepath.Join(dir, fileListPath)
+	return errors.Join(removeAndSync(path), removeAndSync(path+".new"))
+}
+
+// HasFileList reports whether the data directory dir is as a clean stop has left it.
+func HasFileList(dir string) bool { return exists(filepath.Join(dir, fileListPath)) }
 
 // UncheckedGroups returns the names of the Raft groups in the data directory dir, or nil if dir has a file list.
 func UncheckedGroups(dir string) []string {
-	if exists(filepath.Join(dir, fileListPath)) {
+	if HasFileList(dir) {
 		return nil
 	}
 	return baseNames(subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName)))

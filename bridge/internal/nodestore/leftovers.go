@@ -47,7 +47,8 @@ func RecordDeletion(dir, stream, consumer string, d Deletion, delay time.Duratio
 	if err := os.WriteFile(path, validFrom, 0o600); err != nil {
 		return err
 	}
-	return fsync.SyncDir(streamPath(dir, stream))
+	// PostponeExpiry must not wait for the disk.
+	return errors.Join(fsync.DisableSyncWrites(path), fsync.SyncDir(streamPath(dir, stream)))
 }
 
 // FinishDeletion removes the files of an earlier, deleted stream of that name, which the server removes in the

@@ -1,0 +1,37 @@
+package nodestore
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+)
+
+// firstPositionFile is a file in the directory of a durable subscription. It is the subscription's first o.dat.
+const firstPositionFile = "natstomp-first-position"
+
+// KeepFirstPosition keeps the position of a new durable subscription for RestorePositions.
+func KeepFirstPosition(dir, stream, consumer string) error {
+	path := filepath.Join(streamPath(dir, stream), "obs", consumer)
+	// The server never changes the file, but replaces it.
+	return os.Link(filepath.Join(path, "o.dat"), filepath.Join(path, firstPositionFile))
+}
+
+// RestorePositions moves the durable subscriptions of a single node that have lost their position back to their start.
+// The server would put them at the end of their stream, behind their backlog. Call it after RemoveLeftovers.
+func RestorePositions(dir string, log *slog.Logger) (err error) {
+	for _, streamDir := range storeDirs(dir) {
+		for _, subscriptionDir := range subscriptionDirs(streamDir) {
+			path := filepath.Join(subscriptionDir, "o.dat")
+			// Without the file, the position is empty, which means the start of the stream.
+			position, _ := os.ReadFile(filepath.Join(subscriptionDir, firstPositionFile))
+			if hasDescription(subscriptionDir) && fileSize(path) == 0 && (!exists(path) || len(position) > 0) {
+				log.Warn("a durable subscription has lost its position; acknowledged messages may be delivered again", "path", subscriptionDir)
+				err = errors.Join(err, fsync.WriteFile(path, position))
+			}
+		}
+	}
+	return err
+}

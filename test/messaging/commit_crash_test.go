@@ -125,6 +125,19 @@ func holdOldMessage(p *process, arguments ...string) {
 	c.ExpectMessage("old")
 }
 
+// removeBehindOldMessage sends three rounds to the queue q, and posts the ID of each message to the admin API.
+func removeBehindOldMessage(p *process, c *rig.Client, operation, bodyFormat string) {
+	c.PublishWithReceipt("/queue/q", "old")
+	for range 3 {
+		sendRound(c, "/queue/q")
+		var peeked struct{ Messages []struct{ ID string } }
+		callAdminAPI(p.t, p.AdminAddr, http.MethodGet, "queues/q/messages?limit=20", "", &peeked)
+		for _, m := range peeked.Messages[1:] {
+			p.call(http.MethodPost, "queues/q/"+operation, fmt.Sprintf(bodyFormat, m.ID))
+		}
+	}
+}
+
 // TestCrashAfterRemovingMessages removes messages in each way that natstomp has, and then kills the process. One old
 // message stays in the stream each time, because nats-server then keeps files whose messages are all removed. No
 // message may be lost, and no transaction may be applied again.
@@ -174,7 +187,7 @@ func TestCrashAfterRemovingMessages(t *testing.T) {
 				c.PublishWithReceipt("/queue/q", body)
 			}
 		}},
-		"purge": {destination: "/queue/q", mayReturn: true, remove: func(p *process, c *rig.Client) {
+		"purge": {destination: "/queue/q", remove: func(p *process, c *rig.Client) {
 			c.PublishWithReceipt("/queue/q", "first")
 			p.storeMarker()
 			for range 3 {
@@ -182,17 +195,11 @@ func TestCrashAfterRemovingMessages(t *testing.T) {
 				p.call(http.MethodPost, "queues/q/purge", "")
 			}
 		}},
-		"delete-messages": {destination: "/queue/q", mayReturn: true, want: []string{"old"}, remove: func(p *process, c *rig.Client) {
-			c.PublishWithReceipt("/queue/q", "old")
-			for range 3 {
-				sendRound(c, "/queue/q")
-				var peeked struct{ Messages []struct{ ID string } }
-				callAdminAPI(p.t, p.AdminAddr, http.MethodGet, "queues/q/messages?limit=20", "", &peeked)
-				for _, m := range peeked.Messages[1:] {
-					p.call(http.MethodPost, "queues/q/messages/delete", fmt.Sprintf(`{"ids":[%q]}`, m.ID))
-				}
-			}
-			p.awaitCount(queueStream, ">", 1)
+		"delete-messages": {destination: "/queue/q", want: []string{"old"}, remove: func(p *process, c *rig.Client) {
+			removeBehindOldMessage(p, c, "messages/delete", `{"ids":[%q]}`)
+		}},
+		"move": {destination: "/queue/q", want: []string{"old"}, remove: func(p *process, c *rig.Client) {
+			removeBehindOldMessage(p, c, "move", `{"to":"other","ids":[%q]}`)
 		}},
 		"x-max-length": {destination: "/queue/q", mayReturn: true, remove: func(p *process, c *rig.Client) { dropAndConsume(p, c, "x-max-length", "1") }},
 		"x-max-length-bytes": {destination: "/queue/q", mayReturn: true, remove: func(p *process, c *rig.Client) {
@@ -204,7 +211,7 @@ func TestCrashAfterRemovingMessages(t *testing.T) {
 			ackRounds(p, c, "/queue/inbox/a")
 		}},
 		// The sweep of abandoned session queues sends the same request.
-		"session queue purge": {destination: "/queue/inbox/a", mayReturn: true, remove: func(p *process, c *rig.Client) {
+		"session queue purge": {destination: "/queue/inbox/a", remove: func(p *process, c *rig.Client) {
 			c.PublishWithReceipt("/queue/inbox/other", "old")
 			for range 3 {
 				sendRound(c, "/queue/inbox/a")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -30,10 +31,12 @@ func createAndDelete(s *testserver.Server, prefix string) (count int) {
 		id := fmt.Sprint(prefix, "n", count)
 		for _, f := range []stompclient.Frame{
 			rig.Send("/queue/"+id, "deleted"),
-			rig.Subscribe(id, "/topic/busy", "durable", "true"),
+			rig.Subscribe(id+"a", "/queue/"+id+"a", "auto-delete", "true"),
+			rig.Subscribe(id, "/topic/"+id, "durable", "true"), // This changes the settings of a stream.
 			rig.Frame("UNSUBSCRIBE", "id", id, "durable", "true"),
 			rig.Subscribe(id, "/topic/busy", "durable", "true", "x-expires", "50"),
 			rig.Frame("UNSUBSCRIBE", "id", id),
+			rig.Frame("UNSUBSCRIBE", "id", id+"a"),
 		} {
 			if c.Confirm(f, poll.Timeout) != nil {
 				return count
@@ -82,4 +85,52 @@ func TestCrashWhileCreatingAndDeleting(t *testing.T) {
 	c = rig.Connect(t, s.TCPAddr)
 	c.SendFrame(rig.Subscribe("s", "/topic/kept", "durable", "true"))
 	c.ExpectMessage("kept")
+}
+
+// TestCrashWithEncryption kills a node with an encryption key, while queues become empty and settings change. The first
+// start after each kill must serve all queues.
+func TestCrashWithEncryption(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := testserver.StartBinary(t, "", natstest.DiskDir(t), "--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "jetstream { key: secret }"))
+	c := rig.Connect(t, s.TCPAddr)
+	c.Subscribe("s", "/topic/kept", "durable", "true", "ack", "client")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
+	c.PublishWithReceipt("/topic/kept", "kept")
+	for kill := range 10 {
+		var clients sync.WaitGroup
+		clients.Go(func() { createAndDelete(s, fmt.Sprint("k", kill)) })
+		for i := range 4 {
+			queue := fmt.Sprint("/queue/", i)
+			sender, consumer := rig.Connect(t, s.TCPAddr), rig.Connect(t, s.TCPAddr)
+			sender.PublishWithReceipt(queue, "first")
+			consumer.SendFrame(rig.Subscribe("s", queue, "ack", "client", "prefetch-count", "1"))
+			clients.Go(func() { emptyRepeatedly(sender, consumer, queue) })
+		}
+		time.Sleep(300*time.Millisecond + rand.N(time.Second))
+		s.Kill()
+		clients.Wait()
+		if err := s.Restart(); err != nil {
+			t.Fatal(err)
+		}
+		if out, err := s.Command("status", "--admin-url", "http://"+s.AdminAddr); err != nil {
+			t.Fatal(out, err)
+		}
+	}
+	c = rig.Connect(t, s.TCPAddr)
+	c.SendFrame(rig.Subscribe("s", "/topic/kept", "durable", "true"))
+	c.ExpectMessage("kept")
+}
+
+// emptyRepeatedly acks the one message of a queue and sends the next, until the node is killed.
+func emptyRepeatedly(sender, consumer *rig.Client, queue string) {
+	for {
+		m, err := consumer.Expect("MESSAGE", poll.Timeout)
+		if err != nil || consumer.Send(rig.Frame("ACK", "id", m.Get("ack"), "receipt", "r")) != nil {
+			return
+		}
+		if _, err := consumer.Expect("RECEIPT", poll.Timeout); err != nil || sender.Confirm(rig.Send(queue, "next"), poll.Timeout) != nil {
+			return
+		}
+	}
 }

@@ -38,9 +38,9 @@ const (
 // transaction is stored completely or not at all, that every confirmed transaction is stored, and that the
 // transactions of each worker keep their order.
 func TestCommitsOverPowerCuts(t *testing.T) {
-	for _, name := range []string{"xfs", "ext4", "xfs small blocks", "ext4 small blocks"} {
+	for _, name := range []string{"xfs", "ext4", "xfs small blocks", "ext4 small blocks", "xfs encrypted"} {
 		t.Run(name, func(t *testing.T) {
-			fsType, hasSmallBlocks := strings.CutSuffix(name, " small blocks")
+			fsType, hasSmallBlocks := strings.Fields(name)[0], strings.HasSuffix(name, " small blocks")
 			minNewBlocks := 1
 			if hasSmallBlocks {
 				t.Setenv(testserver.SmallBlocksEnvVar, "1")
@@ -159,7 +159,7 @@ func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDi
 	defer os.Remove(file)
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
-	srv, err := testserver.Launch(dir, "--queues-max-bytes", "30MiB")
+	srv, err := launch(t, dir, "--queues-max-bytes", "30MiB")
 	if !t.Failed() {
 		defer keepIfFailed(t, diskImage, srv)
 	}

@@ -147,7 +147,7 @@ func (s cacheSurvivalMode) String() string {
 // is the number of disk operations that happen before the power fails. cutPoints must be in ascending order. The image
 // is valid until f returns.
 func (d *disk) simulatePowerCuts(cutPoints []uint64, f func(cutPoint uint64, survivalMode cacheSurvivalMode, diskImage []byte)) {
-	flushedImage, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
+	flushedImage, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(*seed, 1))
 	var unflushedWrites []int // the writes that are not flushed yet, as indexes into d.log
 	replayedOpCount := 0
 	for i, cutPoint := range cutPoints {

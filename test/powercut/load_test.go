@@ -60,6 +60,7 @@ type workload struct {
 	shouldBuildBacklog bool
 	// shouldFailWrites makes all disk writes fail once half of the messages are sent.
 	shouldFailWrites bool
+	settingsRounds   []settingsRound // written only by changeSettings
 
 	mu                   sync.Mutex
 	messageHistories     []messageHistory // guarded by mu; indexed by message number
@@ -105,7 +106,8 @@ func messageNumber(body []byte) int {
 }
 
 // run generates the load. The senders start with one queue and gradually spread over all queues. Only half of the
-// queues have a consumer at first. The other half get a consumer when the senders have finished.
+// queues have a consumer at first. The other half get a consumer when the senders have finished. Settings change
+// meanwhile.
 func (l *workload) run(t *testing.T) {
 	t.Helper()
 	var senders, consumers sync.WaitGroup
@@ -120,6 +122,13 @@ func (l *workload) run(t *testing.T) {
 		}
 	}
 	startConsumers(0)
+	if !l.shouldBuildBacklog {
+		consumers.Go(func() {
+			if err := l.changeSettings(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 	for range senderCount {
 		senders.Go(func() {
 			if err := l.send(); err != nil {

@@ -25,8 +25,14 @@ import (
 
 var powerCutCount = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
 
+var seed = flag.Uint64("seed", rand.Uint64(), "selects the moments of the cuts and the writes that survive; the load stays random")
+
+// cutRandom is the generator for seed.
+var cutRandom *rand.Rand
+
 func TestMain(m *testing.M) {
 	flag.Parse()
+	cutRandom = rand.New(rand.NewPCG(*seed, 0))
 	code := m.Run()
 	testserver.Clean()
 	os.Exit(code)
@@ -48,10 +54,23 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 	if *powerCutCount == 0 {
 		t.Skip("make powercut runs this")
 	}
+	t.Logf("seed %d", *seed)
 	fuseDir := t.TempDir()
 	d := newDisk(t, fuseDir, 400<<20)
 	rig.NewFileSystem(t, fsType, filepath.Join(fuseDir, "disk"))
 	return startServerOnDisk(t, d, fuseDir, durability)
+}
+
+// isEncrypted reports whether the name of the test asks for an encryption key.
+func isEncrypted(t *testing.T) bool { return strings.Contains(t.Name(), "encrypted") }
+
+// launch starts natstomp in dir.
+func launch(t *testing.T, dir string, args ...string) (*testserver.Server, error) {
+	t.Helper()
+	if isEncrypted(t) {
+		args = append(args, "--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "jetstream { key: secret }"))
+	}
+	return testserver.Launch(dir, args...)
 }
 
 // startServerOnDisk mounts the file system on d, which newDisk has created in fuseDir, and starts natstomp on it.
@@ -59,7 +78,7 @@ func startServerOnDisk(t *testing.T, d *disk, fuseDir, durability string) *serve
 	t.Helper()
 	dir, unmount := rig.Mount(t, filepath.Join(fuseDir, "disk"))
 	mountedAtDiskOp := d.opCount.Load()
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)
+	srv, err := launch(t, dir, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)
 	if err != nil {
 		unmount()
 		t.Fatal(err)
@@ -80,17 +99,20 @@ func TestPowerCuts(t *testing.T) {
 		cutCount           int
 		shouldBuildBacklog bool
 		hasSmallBlocks     bool
+		isEncrypted        bool
 	}{
-		{"xfs", "fsync", 0, *powerCutCount, false, false},
-		{"ext4", "fsync", 0, *powerCutCount * 2 / 3, false, false},
+		{"xfs", "fsync", 0, *powerCutCount, false, false, false},
+		{"ext4", "fsync", 0, *powerCutCount * 2 / 3, false, false, false},
 		// With durability "os", a power cut should lose at most the last 1 s of messages. The test allows 4 s, because
 		// the machine may be busy.
-		{"xfs", "os", 4 * time.Second, 12, false, false},
-		{"ext4", "os", 4 * time.Second, 12, false, false},
-		{"xfs", "fsync", 0, *powerCutCount / 3, true, false},
-		{"ext4", "fsync", 0, *powerCutCount / 3, true, false},
-		{"xfs", "fsync", 0, *powerCutCount / 2, false, true},
-		{"ext4", "fsync", 0, *powerCutCount / 3, false, true},
+		{"xfs", "os", 4 * time.Second, 12, false, false, false},
+		{"ext4", "os", 4 * time.Second, 12, false, false, false},
+		{"xfs", "fsync", 0, *powerCutCount / 3, true, false, false},
+		{"ext4", "fsync", 0, *powerCutCount / 3, true, false, false},
+		{"xfs", "fsync", 0, *powerCutCount / 2, false, true, false},
+		{"ext4", "fsync", 0, *powerCutCount / 3, false, true, false},
+		{"xfs", "fsync", 0, *powerCutCount / 3, false, false, true},
+		{"ext4", "fsync", 0, *powerCutCount / 3, false, true, true},
 	} {
 		name := tt.fsType + " " + tt.durability
 		if tt.shouldBuildBacklog {
@@ -98,6 +120,9 @@ func TestPowerCuts(t *testing.T) {
 		}
 		if tt.hasSmallBlocks {
 			name += " small blocks"
+		}
+		if tt.isEncrypted {
+			name += " encrypted"
 		}
 		t.Run(name, func(t *testing.T) {
 			if tt.hasSmallBlocks {
@@ -144,9 +169,9 @@ func chooseCutPoints(t *testing.T, l *workload, lastDiskOp uint64, n int) []uint
 	cutPoints := make([]uint64, n)
 	for i := range cutPoints {
 		if i%3 == 0 || l.shouldBuildBacklog {
-			cutPoints[i] = l.sendingEndedAtDiskOp + rand.Uint64N(lastDiskOp-l.sendingEndedAtDiskOp+1)
+			cutPoints[i] = l.sendingEndedAtDiskOp + cutRandom.Uint64N(lastDiskOp-l.sendingEndedAtDiskOp+1)
 		} else {
-			cutPoints[i] = firstDiskOp + rand.Uint64N(l.sendingEndedAtDiskOp-firstDiskOp+1)
+			cutPoints[i] = firstDiskOp + cutRandom.Uint64N(l.sendingEndedAtDiskOp-firstDiskOp+1)
 		}
 	}
 	if l.shouldBuildBacklog {
@@ -174,7 +199,7 @@ func flushesAfterCompactions(l *workload, lastDiskOp uint64) (cutPoints []uint64
 			cutPoints, remainingCount = append(cutPoints, i+1), remainingCount-1
 		}
 	}
-	rand.Shuffle(len(cutPoints), func(i, j int) { cutPoints[i], cutPoints[j] = cutPoints[j], cutPoints[i] })
+	cutRandom.Shuffle(len(cutPoints), func(i, j int) { cutPoints[i], cutPoints[j] = cutPoints[j], cutPoints[i] })
 	return cutPoints
 }
 
@@ -213,7 +238,7 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 	defer os.Remove(file)
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", queueMaxBytes)
+	srv, err := launch(t, dir, "--nats-embedded-durability", "os", "--queues-max-bytes", queueMaxBytes)
 	if !t.Failed() {
 		defer keepIfFailed(t, diskImage, srv)
 	}
@@ -237,8 +262,7 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 			mustSurviveByQueue[h.queueIndex] = map[int]bool{}
 		}
 		if h.ackSentAtDiskOp == 0 || h.ackSentAtDiskOp > cutPoint {
-			// The disk stays as it is until its next operation.
-			mustSurvive := l.disk.log[min(int(cutPoint), len(l.disk.log)-1)].time.Sub(h.receiptTime) >= l.allowedLossPeriod
+			mustSurvive := l.mustSurvive(h, cutPoint)
 			mustSurviveByQueue[h.queueIndex][number] = mustSurvive
 			if mustSurvive {
 				r.MustSurviveCount++
@@ -251,8 +275,22 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 			t.Logf("queue %d: %v", queue, err)
 			r.MissingQueueCount++
 		}
+		c := rig.Connect(t, srv.TCPAddr)
+		c.SendFrameWithReceipt(rig.Send(queueName(queue), "end"))
+		_ = c.Close()
+	}
+	if isEncrypted(t) { // What the server has appended to a torn block must be readable from the disk too.
+		js.Conn().Close()
+		srv.Kill()
+		if err := srv.Restart(); err != nil {
+			t.Errorf("cut after %d operations, second start: %v", cutPoint, err)
+			return r
+		}
+	}
+	for queue := range mustSurviveByQueue {
 		l.readQueue(t, srv, cutPoint, queue, mustSurviveByQueue[queue], &r)
 	}
+	l.readBacklogs(t, srv, cutPoint, &r)
 	r.CompletedFileCount = completedFileCount(srv)
 	if r.LostCount+r.UnflaggedRedeliveries+r.MissingQueueCount > 0 {
 		t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v\n%s", r, srv.LogTail(20))
@@ -260,14 +298,19 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 	return r
 }
 
+// mustSurvive reports whether a message that was confirmed before cutPoint is too old to be lost.
+func (l *workload) mustSurvive(h messageHistory, cutPoint uint64) bool {
+	// The disk stays as it is until its next operation.
+	return l.disk.log[min(int(cutPoint), len(l.disk.log)-1)].time.Sub(h.receiptTime) >= l.allowedLossPeriod
+}
+
 // readQueue reads all messages of a queue and adds the lost and the redelivered messages to the counts in r.
 // mustSurviveByNumber holds the numbers of the expected messages; a value of true means that the message must have
-// survived the power cut. To know when the queue is empty, readQueue first appends a message with the body "end".
+// survived the power cut. The last message of the queue must have the body "end".
 func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queueIndex int, mustSurviveByNumber map[int]bool, r *powerCutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	defer c.Close()
-	c.SendFrameWithReceipt(rig.Send(queueName(queueIndex), "end"))
 	c.SendFrame(rig.Subscribe("s", queueName(queueIndex), "ack", "client", "prefetch-count", "900"))
 	for n := 1; ; n++ {
 		f := c.ExpectFrame("MESSAGE")

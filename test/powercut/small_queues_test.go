@@ -185,7 +185,10 @@ func (q *smallQueue) sendAndReceive(size int, headerPairs ...string) (stompclien
 	if err := q.sender.Confirm(rig.Send(queueName(q.index), body, headerPairs...), poll.Timeout); err != nil {
 		return stompclient.Frame{}, err
 	}
-	q.load.recordEvent(number, func(h *messageHistory) *uint64 { return &h.receiptedAtDiskOp })
+	q.load.recordEvent(number, func(h *messageHistory) *uint64 {
+		h.receiptTime = time.Now()
+		return &h.receiptedAtDiskOp
+	})
 	defer q.load.recordEvent(number, func(h *messageHistory) *uint64 { return &h.deliveredAtDiskOp })
 	return q.consumer.Expect("MESSAGE", poll.Timeout)
 }

@@ -360,8 +360,8 @@ func (l *serverLogAdapter) Tracef(string, ...any)          {}
 // harmlessWarning matches the warnings that need no action. The generated passwords of natstomp's own connections cause
 // the first warning. A cluster node logs the second warning for each consumer when it stops, and later recovers the
 // consumer from its Raft log. The third appears because package nodestore deletes the saved expiry times. The fourth
-// follows from limits.body, which the profiles raise. The last appears when a backup has read the consumers at the start
-// of a snapshot, and does not need the rest.
+// follows from limits.body, which the profiles raise. The last appears when a backup has read the consumers at the
+// start of a snapshot, and does not need the rest.
 var harmlessWarning = regexp.MustCompile(
 	`^Plaintext passwords|^Failed to install snapshot .*: store is closed$|TTL state is outdated|^Maximum payloads over|` +
 		`^Snapshot for stream .*: no interest$`)

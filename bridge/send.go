@@ -216,26 +216,39 @@ func (b *Bridge) CheckTopicRoom(sends []Send) error {
 // ClaimTopicRoom is like CheckTopicRoom, but keeps the room from this node's other publishers until endClaim is called.
 // The caller must set Send.HasRoom to use it. endClaim is never nil, and may be called more than once.
 func (b *Bridge) ClaimTopicRoom(sends []Send) (endClaim func(), err error) {
-	endClaim = func() {}
-	var topicSends []Send
-	for _, s := range sends {
-		if b.StoredTopics.MayBeFull(s.Route) {
-			s.Options.DedupID = "any" // Count the ID that a transaction adds.
-			topicSends = append(topicSends, s)
+	var endClaims []func()
+	endClaim = func() {
+		for _, end := range endClaims {
+			end()
 		}
 	}
-	if len(topicSends) == 0 {
-		return endClaim, nil
+	sendsByStream := make(map[*stream.Stream][]Send)
+	for _, s := range sends {
+		if !b.StoredTopics.MayBeFull(s.Route) {
+			continue
+		}
+		st, err := b.StoredTopics.StreamForSend(s.Route)
+		if err != nil {
+			return endClaim, err
+		}
+		s.Options.DedupID = "any" // Count the ID that a transaction adds.
+		sendsByStream[st] = append(sendsByStream[st], s)
 	}
-	batch, err := b.NewBatch(topicSends, time.Now())
-	if err != nil {
-		return endClaim, err
+	for st, sends := range sendsByStream {
+		batch, err := b.NewBatch(sends, time.Now())
+		if err == nil {
+			err = b.StoredTopics.Admit(st, batch.Messages, batch.Bytes)
+		}
+		if err != nil {
+			endClaim()
+			return endClaim, err
+		}
+		if sends[0].Route.Pattern == router.Events { // A transaction reserves the room in /topic-store itself.
+			endClaims = append(endClaims, st.PublishWindow.Claim(batch.Bytes))
+		}
+		st.PublishWindow.Release(len(batch.Messages), batch.Bytes)
 	}
-	if err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes); err == nil {
-		endClaim = batch.Stream.PublishWindow.Claim(batch.Bytes)
-		batch.Stream.PublishWindow.Release(len(batch.Messages), batch.Bytes)
-	}
-	return endClaim, err
+	return endClaim, nil
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -296,7 +309,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 				err = stream.ErrStreamDeleted
 			}
 		case b.StoredTopics.MayBeFull(sends[0].Route):
-			err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes)
+			err = b.StoredTopics.Admit(batch.Stream, batch.Messages, batch.Bytes)
 		default:
 			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes, batch.Length)
 		}

@@ -13,6 +13,9 @@ import (
 // Auto is the [Size] that is written as "auto" in the configuration file.
 const Auto = config.Auto
 
+// AutoAge is the value of Store.MaxAge that is written as "auto" in the configuration file.
+const AutoAge = config.AutoAge
+
 // Config is the complete configuration of a [Server]. Start from [DefaultConfig], [ActiveMQProfile] or
 // [RabbitMQProfile] and change the fields that you need; [New] validates the result.
 //
@@ -131,7 +134,7 @@ func DefaultConfig() Config {
 		Headers:      config.DefaultHeaders(),
 		Limits:       config.DefaultLimits(),
 		Queues:       config.DefaultQueues(),
-		Store:        Store{MaxAge: 7 * 24 * time.Hour, MaxBytes: 10 << 30},
+		Store:        Store{MaxAge: AutoAge, MaxBytes: 10 << 30},
 		RPC:          RPC{Timeout: 30 * time.Second},
 		Transactions: Transactions{Remember: 24 * time.Hour},
 		Log:          Log{Level: "info", Format: "auto"},

@@ -143,7 +143,10 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 		durableConsumer.MinTime = *cfg.OptStartTime
 	}
 	if st.Name != durableTopicsStreamName {
-		return durableConsumer, nil
+		if s := m.ownStream(st.Name); s != nil && (isNew || !s.isKnownToBeHeld()) {
+			err = m.cfg.Streams.Retry(s.ensureHeld)
+		}
+		return durableConsumer, err
 	}
 	err = m.ensureSubjects(filters, filtersChanged, id.Owner)
 	if isNew && (errors.Is(err, ErrStreamOverlap) || errors.Is(err, ErrTooManyLongTopics)) {

@@ -68,7 +68,8 @@ func (m *Manager) warnIfBehind(s *Durable, info *jetstream.StreamInfo) {
 	position := DurableAckFloor(cmp.Or(stream.AckFloor(s.info), s.info.Delivered.Stream), s.info.Config.Metadata)
 	isCaughtUp := s.info.NumWaiting > 0 && s.info.NumPending == 0
 	maxMessages := info.Config.MaxMsgsPerSubject
-	isBehind := position+1 < info.State.FirstSeq || maxMessages > 0 && s.info.NumPending >= uint64(maxMessages)
+	canOvertake := !isHeld(&info.Config) || info.Config.MaxAge > 0
+	isBehind := canOvertake && position+1 < info.State.FirstSeq || maxMessages > 0 && s.info.NumPending >= uint64(maxMessages)
 	if isBehind && !isCaughtUp && s.Stream != durableTopicsStreamName {
 		m.cfg.Warnings.Raise(warning.SubscriptionBehind, s.ID(), s.describe()+
 			" has fallen behind the retention of its stored topic, and may have missed messages; see `natstomp subscriptions show "+s.ID()+"`")

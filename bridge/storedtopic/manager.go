@@ -29,8 +29,8 @@ const (
 	// topicsStreamName names the stream that stores the topics that are configured for replay. durableTopicsStreamName
 	// names the stream that stores other topics while they have durable subscriptions.
 	topicsStreamName, durableTopicsStreamName = "TOPICS", "DURABLE_TOPICS"
-	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of the TOPICS or
-	// DURABLE_TOPICS stream.
+	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects or the retention
+	// of a stream.
 	topicsChangedSubject = "_natstomp.stored_topics"
 	// indexAgreementSubject is the subject on which the nodes of a cluster compare their indexes of stored subjects.
 	indexAgreementSubject = "_natstomp.subject_index"
@@ -52,12 +52,6 @@ var (
 
 // defaultCheckInterval is the default of Config.CheckInterval.
 const defaultCheckInterval = 5 * time.Second
-
-// ampleFreeBytes is more than publishers can store between two checks. See MayBeFull.
-const ampleFreeBytes = 4 << 30
-
-// StoreMaxBytes is the name of the limit on the messages of durable subscriptions, for stream.FullError.
-const StoreMaxBytes = "store.max_bytes"
 
 // Config configures a Manager. All fields are required unless they name a default.
 type Config struct {
@@ -110,7 +104,6 @@ type Manager struct {
 	// of pruneSubjects is scheduled. The flags prevent duplicate calls.
 	isIndexRefreshPending, isSubjectPrunePending atomic.Bool
 
-	trimmer          *trimmer // deletes the messages of durableTopicsStream
 	durableCreations durableCreations
 	streamNames      []string // all streams that can have durable subscriptions
 	lister           durableLister
@@ -129,7 +122,7 @@ func New(cfg Config) *Manager {
 		cfg: cfg, indexReloadSemaphore: make(chan struct{}, 1), streamNames: slices.Compact(streamNames), clientCounts: map[DurableKey]int{},
 		lister: durableLister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
 	}
-	m.trimmer, m.indexAgreement = &trimmer{cfg: &m.cfg, semaphore: make(chan struct{}, 1)}, m.newIndexAgreement()
+	m.indexAgreement = m.newIndexAgreement()
 	m.storeStream = newTopicStream(&m.cfg, StoreStreamName, "natstomp /topic-store", cfg.Router.SubjectWildcard(router.Store), nil)
 	m.configuredTopicsStream = newTopicStream(&m.cfg, topicsStreamName, "natstomp destinations.stored_topics",
 		PermanentSubject(topicsStreamName), m.restoreConfiguredSubjects)
@@ -153,7 +146,9 @@ func (m *Manager) StreamForSend(route router.Route) (*stream.Stream, error) {
 func (m *Manager) Start(ctx context.Context) (err error) {
 	m.cfg.Streams.StartGoroutine(m.watchLosses)
 	m.cfg.Streams.StartGoroutine(m.watchDeletedDurables)
-	m.cfg.Streams.StartGoroutine(func() { m.trimmer.run(func() bool { return m.lastDurableStreamInfo.Load() != nil }) })
+	m.cfg.Streams.StartGoroutine(m.storeStream.watchRetention)
+	m.cfg.Streams.StartGoroutine(m.configuredTopicsStream.watchRetention)
+	m.cfg.Streams.StartGoroutine(m.runTrimmers)
 	if m.indexAgreement != nil {
 		m.cfg.Streams.StartGoroutine(func() { m.indexAgreement.Run(m.cfg.Streams.Lifetime()) })
 	}
@@ -180,32 +175,18 @@ func (m *Manager) Stop() {
 	}
 }
 
-// MayBeFull reports whether route is a topic with durable subscriptions, and their stream may be near its limit. A
-// message must then pass Admit, because live subscribers would receive it even if JetStream rejected it.
-func (m *Manager) MayBeFull(route router.Route) bool {
-	info := m.lastDurableStreamInfo.Load()
-	return route.Pattern == router.Events && info != nil && info.Config.MaxBytes > 0 &&
-		info.Config.MaxBytes-int64(info.State.Bytes) < ampleFreeBytes && m.subjectIndex.Load().findStream(route.Subject) == m.durableTopicsStream
-}
-
-// Admit is like st.PublishWindow.Admit for the stream of a topic for which MayBeFull is true. It always checks for
-// room, and deletes the acked messages and moves the pins before it returns a stream.FullError.
-func (m *Manager) Admit(st *stream.Stream, messageCount, byteCount int) error {
-	endClaim := st.PublishWindow.Claim(0)
-	defer endClaim()
-	for maxActivity := busy; ; maxActivity++ {
-		err := st.PublishWindow.Admit(messageCount, byteCount, stream.Length{})
-		if !errors.Is(err, stream.ErrQueueFull) || maxActivity > pinned {
-			return err
+// PauseTrimming stops this node from deleting the messages of durable subscriptions until resume is called. It blocks
+// until a running deletion has ended.
+func (m *Manager) PauseTrimming() (resume func()) {
+	for _, s := range m.ownStreams() {
+		s.trimmer.pause()
+	}
+	return func() {
+		for _, s := range m.ownStreams() {
+			s.trimmer.resume()
 		}
-		// If this fails, the stream stays full. The periodic rounds log such errors.
-		_ = m.cfg.Streams.Retry(func(ctx context.Context) error { return m.trimmer.makeRoom(ctx, maxActivity) })
 	}
 }
 
-// PauseTrimming stops this node from deleting the messages of durable subscriptions until resume is called. It blocks
-// until a running deletion has ended.
-func (m *Manager) PauseTrimming() (resume func()) { return m.trimmer.pause() }
-
 // ExpiredCount returns the number of messages that this node has deleted because of store.durable_max_age.
-func (m *Manager) ExpiredCount() uint64 { return m.trimmer.expiredCount.Load() }
+func (m *Manager) ExpiredCount() uint64 { return m.durableTopicsStream.trimmer.expiredCount.Load() }

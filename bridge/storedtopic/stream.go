@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 const (
@@ -53,24 +54,33 @@ type topicStream struct {
 	description      string
 	permanentSubject string // a subject that the stream has even if it stores no other subjects
 	revisions        revisionTracker
-	updateSemaphore  chan struct{} // capacity 1; lets only one goroutine of this node poll for the stream's lock
+	trimmer          *trimmer
+	// lastInfo is the latest state that this node has read, or nil if it has never seen the stream.
+	lastInfo        atomic.Pointer[jetstream.StreamInfo]
+	updateSemaphore chan struct{} // capacity 1; lets only one goroutine of this node poll for the stream's lock
 	// restoreSubjects is called after the stream may have been recreated. It is nil for STORE, whose subjects are not
 	// added and removed at run time.
 	restoreSubjects func(context.Context) error
 }
 
 func newTopicStream(cfg *Config, name, description, permanentSubject string, restoreSubjects func(context.Context) error) *topicStream {
-	return &topicStream{
+	s := &topicStream{
 		cfg: cfg, name: name, description: description, permanentSubject: permanentSubject, restoreSubjects: restoreSubjects,
 		updateSemaphore: make(chan struct{}, 1),
 	}
+	s.trimmer = &trimmer{cfg: cfg, stream: s, semaphore: make(chan struct{}, 1)}
+	return s
 }
 
 func (s *topicStream) hasDynamicSubjects() bool { return s.restoreSubjects != nil }
 
+func (m *Manager) ownStreams() [3]*topicStream {
+	return [...]*topicStream{m.storeStream, m.configuredTopicsStream, m.durableTopicsStream}
+}
+
 // ownStream returns the stream with the given name, or nil if it is none of the three.
 func (m *Manager) ownStream(name string) *topicStream {
-	for _, s := range []*topicStream{m.storeStream, m.configuredTopicsStream, m.durableTopicsStream} {
+	for _, s := range m.ownStreams() {
 		if s.name == name {
 			return s
 		}
@@ -109,21 +119,15 @@ func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 	if s == nil {
 		return nil
 	}
-	apply := func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+	apply := func(ctx context.Context, cfg *jetstream.StreamConfig) error {
 		if limits := s.limits(); IsOwnStream(cfg) {
 			cfg.MaxBytes, cfg.MaxAge, cfg.Duplicates = limits.MaxBytes, limits.MaxAge, limits.Duplicates
 			cfg.MaxMsgsPerSubject, cfg.Retention = limits.MaxMsgsPerSubject, limits.Retention
+			delete(cfg.Metadata, heldAgeMetadataKey)
 		}
-		return nil
+		return s.holdIfNeeded(ctx, cfg)
 	}
-	desired := listed.Config
-	if err := apply(listed, &desired); err != nil || !stream.NeedsUpdate(listed.Config, desired) {
-		return err
-	}
-	return m.cfg.Streams.Retry(func(ctx context.Context) error {
-		_, err := s.update(ctx, apply)
-		return err
-	})
+	return m.cfg.Streams.Retry(func(ctx context.Context) error { return s.reconfigureIfChanged(ctx, listed, apply) })
 }
 
 // open returns the stream. The first call creates the stream or updates its settings.
@@ -147,6 +151,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		if err := s.cfg.Streams.Retry(st.EnsureExists); err != nil {
 			return st, err
 		}
+		s.refreshInfo()
 		if err := s.cfg.Broker.RecordStream(s.name); err != nil {
 			s.cfg.Logger.Warn("failed to record a stream; its loss in a crash would not be noticed", "stream", s.name, "err", err)
 		}
@@ -154,12 +159,14 @@ func (s *topicStream) open() (*stream.Stream, error) {
 	})
 }
 
-// limits returns the stream's configuration without its subjects.
+// limits returns the stream's configuration without its subjects. For a log, see also hold.
 func (s *topicStream) limits() jetstream.StreamConfig {
 	store, discard := s.cfg.Store, jetstream.DiscardOld
 	if s.name == durableTopicsStreamName {
 		// JetStream then deletes no message, even if MaxBytes is lowered below the size of the stream.
 		store.MaxAge, store.MaxMessages, discard = 0, 0, jetstream.DiscardNew
+	} else if store.MaxAge == config.AutoAge {
+		store.MaxAge = defaultMaxAge
 	}
 	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), store.MaxAge)
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
@@ -183,46 +190,34 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 	if err != nil {
 		return err
 	}
-	currentConfig := info.Config
-	if s.hasDynamicSubjects() {
-		desiredConfig.Subjects = currentConfig.Subjects
+	if !IsOwnStream(&info.Config) {
+		return fmt.Errorf("%w: %v", ErrForeignStore, info.Config.Subjects)
 	}
-	switch {
-	case !IsOwnStream(&currentConfig):
-		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
-	case s.cfg.Broker.IsShared():
-		// Other nodes may share the stream, so do not overwrite its limits here.
-		return s.enableFeatures(ctx, currentConfig, desiredConfig.Subjects)
-	case !stream.NeedsUpdate(currentConfig, desiredConfig):
-		return nil
-	}
-	_, err = s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+	return s.reconfigureIfChanged(ctx, info, func(ctx context.Context, cfg *jetstream.StreamConfig) error {
 		if s.hasDynamicSubjects() {
 			desiredConfig.Subjects = cfg.Subjects
 		}
-		desiredConfig.Storage, desiredConfig.Replicas, desiredConfig.Metadata = cfg.Storage, cfg.Replicas, cfg.Metadata
-		*cfg = desiredConfig
-		return nil
+		if s.cfg.Broker.IsShared() {
+			// Other nodes may share the stream, so do not overwrite its limits here.
+			s.enableFeatures(cfg, desiredConfig.Subjects)
+		} else {
+			desiredConfig.Storage, desiredConfig.Replicas, desiredConfig.Metadata = cfg.Storage, cfg.Replicas, cfg.Metadata
+			if s.isLog() {
+				desiredConfig.Discard = cfg.Discard
+			}
+			*cfg = desiredConfig
+			delete(cfg.Metadata, heldAgeMetadataKey)
+		}
+		return s.holdIfNeeded(ctx, cfg)
 	})
-	return err
 }
 
 // enableFeatures applies stream.AddFeatures to a shared stream. It also reconfigures a DURABLE_TOPICS stream in which
 // JetStream itself would delete messages.
-func (s *topicStream) enableFeatures(ctx context.Context, current jetstream.StreamConfig, subjects []string) error {
-	enable := func(cfg *jetstream.StreamConfig) {
-		stream.AddFeatures(cfg, subjects...)
-		if s.name == durableTopicsStreamName {
-			cfg.Retention, cfg.Discard = jetstream.LimitsPolicy, jetstream.DiscardNew
-		}
+func (s *topicStream) enableFeatures(cfg *jetstream.StreamConfig, subjects []string) {
+	stream.AddFeatures(cfg, subjects...)
+	if !s.isLog() {
+		cfg.Retention = jetstream.LimitsPolicy
+		cfg.Discard = jetstream.DiscardNew
 	}
-	desired := current
-	if enable(&desired); !stream.NeedsUpdate(current, desired) {
-		return nil
-	}
-	_, err := s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
-		enable(cfg)
-		return nil
-	})
-	return err
 }

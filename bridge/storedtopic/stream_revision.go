@@ -3,6 +3,7 @@ package storedtopic
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strconv"
 	"sync"
 	"time"
@@ -54,7 +55,15 @@ func (s *topicStream) currentInfo(ctx context.Context) (*jetstream.StreamInfo, e
 	if err != nil {
 		return nil, err
 	}
+	s.lastInfo.Store(info)
 	return info, s.checkRevision(info)
+}
+
+// refreshInfo updates lastInfo if NATS responds. It is polled too, so a failure only delays that.
+func (s *topicStream) refreshInfo() {
+	ctx, cancel := s.cfg.Streams.WithTimeout(stream.APITimeout)
+	defer cancel()
+	_, _ = s.currentInfo(ctx)
 }
 
 func (s *topicStream) checkRevision(info *jetstream.StreamInfo) error {
@@ -79,9 +88,31 @@ func (s *topicStream) update(ctx context.Context, change cluster.StreamChange) (
 		return change(current, cfg)
 	})
 	if err == nil {
+		s.lastInfo.Store(updated)
 		_ = s.checkRevision(updated) // This only records the new revision.
 	}
 	return updated, err
+}
+
+// configChange modifies the configuration of a stream. If it returns an error, the stream is not updated.
+type configChange func(context.Context, *jetstream.StreamConfig) error
+
+func (s *topicStream) reconfigure(ctx context.Context, change configChange) error {
+	_, err := s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error { return change(ctx, cfg) })
+	return err
+}
+
+// reconfigureIfChanged is like reconfigure, but saves the lock if change would have no effect on info.
+func (s *topicStream) reconfigureIfChanged(ctx context.Context, info *jetstream.StreamInfo, change configChange) error {
+	desired := info.Config
+	desired.Metadata = maps.Clone(desired.Metadata)
+	if err := change(ctx, &desired); err != nil {
+		return err
+	}
+	if !stream.NeedsUpdate(info.Config, desired) && heldAge(&info.Config) == heldAge(&desired) {
+		return nil
+	}
+	return s.reconfigure(ctx, change)
 }
 
 // UpdateStream is like cluster.Locker.UpdateStream, and accepts any stream. For a stream of stored topics, it also

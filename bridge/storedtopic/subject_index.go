@@ -166,6 +166,9 @@ func (m *Manager) RefreshIndex() {
 			err = m.cfg.Streams.Retry(st.EnsureExists)
 		}
 	}
+	if m.storeStream.lastInfo.Load() != nil {
+		m.storeStream.refreshInfo() // Another node may have changed its retention.
+	}
 	if err != nil {
 		m.cfg.Logger.Debug("failed to refresh the list of stored topics", "err", err)
 	}

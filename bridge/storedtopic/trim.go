@@ -3,6 +3,7 @@ package storedtopic
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -12,18 +13,18 @@ import (
 	"github.com/natstomp/natstomp/bridge/warning"
 )
 
-// The trim files delete the messages of durable subscriptions: those that are acked, and those that exceed
-// store.durable_max_age.
+// The trim files delete the messages that no durable subscription needs. DURABLE_TOPICS loses them at once, as well as
+// those that exceed store.durable_max_age. A held log retains them up to its limits (trim_log.go).
 //
-// The stream has limits retention. With interest retention, each replica would decide for itself whether a consumer
+// The streams have limits retention. With interest retention, each replica would decide for itself whether a consumer
 // needs a message, and a replica that learns of a consumer late would lose that consumer's messages.
 //
 // A trimmer therefore works in rounds. A round lists the consumers (trim_consumer.go), and purges each subject up to
 // the lowest ack floor of the consumers that read it (trim_sweep.go). Acked messages above an unacked one stay,
 // until they fill the stream (trim_pinned.go).
 //
-// At store.max_bytes, the stream rejects new messages. A SEND that finds no room runs a round before it fails. A round
-// that leaves the stream nearly full reports the subscriptions that hold the space (trim_usage.go).
+// At store.max_bytes, a stream rejects new messages. A SEND that finds little room runs a round (room.go). A round that
+// leaves the stream nearly full reports the subscriptions that hold the space (trim_usage.go).
 //
 // Each node runs its own trimmer without coordination, because deleting a message twice has no effect. If two nodes
 // move the same pin, the second dead letter is flagged as a possible duplicate.
@@ -39,12 +40,20 @@ const (
 // trimmer deletes the acked messages of a stream. Its methods are safe for concurrent use.
 type trimmer struct {
 	cfg          *Config
+	stream       *topicStream
 	expiredCount atomic.Uint64 // the messages that were deleted because of store.durable_max_age
+	review       atomic.Pointer[roomReview]
+	isPaused     atomic.Bool
+	// holderTexts are the warnings of the latest periodic round, by subscription. Only runTrimmers uses them.
+	holderTexts map[string]string
 
 	semaphore chan struct{} // capacity 1; held while deleting and during a pause; guards the following fields
 	history   trimHistory
-	// roomMadeAt holds, for each activity, when the latest successful round of makeRoom started.
-	roomMadeAt [pinned + 1]time.Time
+	// roomMade describes, for each activity, the latest successful round of makeRoom.
+	roomMade [pinned + 1]struct {
+		startedAt   time.Time
+		wantedBytes int64
+	}
 }
 
 // trimHistory is what the trimmer keeps from earlier rounds on the same stream.
@@ -56,14 +65,20 @@ type trimHistory struct {
 	// lastSeq is the stream's last sequence at the start of the previous periodic round.
 	lastSeq    uint64
 	roundCount int
+	ageStepAt  time.Time // when deleteOld last succeeded
 }
 
 // pause waits for a running deletion, and prevents further ones until resume is called. The caller may then replace the
 // stream.
-func (t *trimmer) pause() (resume func()) {
+func (t *trimmer) pause() {
 	t.semaphore <- struct{}{}
+	t.isPaused.Store(true)
 	t.history = trimHistory{}
-	return t.unlock
+}
+
+func (t *trimmer) resume() {
+	t.isPaused.Store(false)
+	t.unlock()
 }
 
 func (t *trimmer) lock(ctx context.Context) error {
@@ -77,32 +92,47 @@ func (t *trimmer) lock(ctx context.Context) error {
 
 func (t *trimmer) unlock() { <-t.semaphore }
 
-// run runs a round after each Config.CheckInterval in which hasStream is true, until the node stops.
-func (t *trimmer) run(hasStream func() bool) {
+// runTrimmers runs a round on each held stream after each Config.CheckInterval, until the node stops.
+func (m *Manager) runTrimmers() {
 	var lastErrorLogAt time.Time
-	streams, interval := t.cfg.Streams, t.cfg.CheckInterval
+	streams, interval := m.cfg.Streams, m.cfg.CheckInterval
 	for streams.Sleep(interval); streams.Lifetime().Err() == nil; streams.Sleep(interval) {
-		// Until the broker is ready, the server may be too old for a safe purge. During a migration, the stream may
-		// lack its consumers.
-		interval = t.cfg.CheckInterval
-		if !hasStream() || t.cfg.Broker.CheckReady() != nil || t.cfg.Broker.CheckDataFormat("") != nil {
+		// Until the broker is ready, the server may be too old for a safe purge. During a migration, a stream may lack
+		// its consumers.
+		interval = m.cfg.CheckInterval
+		if m.cfg.Broker.CheckReady() != nil || m.cfg.Broker.CheckDataFormat("") != nil {
 			continue
 		}
-		switch duration, err := t.runRound(); {
-		case err == nil:
-			// A purge delays the publishers, so a slow round is followed by a longer pause.
-			interval = max(interval, 10*min(duration, interval))
-		case streams.Lifetime().Err() == nil && time.Since(lastErrorLogAt) > errorLogInterval:
-			lastErrorLogAt = time.Now()
-			t.cfg.Logger.Warn("failed to delete messages of durable subscriptions; retrying", "stream", durableTopicsStreamName, "err", err)
+		texts := make(map[string]string)
+		for _, s := range m.ownStreams() {
+			switch duration, err := s.trimmer.runRound(); {
+			case err == nil:
+				// A purge delays the publishers, so a slow round is followed by a longer pause.
+				interval = max(interval, 10*min(duration, m.cfg.CheckInterval))
+			case streams.Lifetime().Err() == nil && time.Since(lastErrorLogAt) > errorLogInterval:
+				lastErrorLogAt = time.Now()
+				m.cfg.Logger.Warn("failed to delete messages of durable subscriptions; retrying", "stream", s.name, "err", err)
+			}
+			maps.Copy(texts, s.trimmer.holderTexts)
 		}
+		m.cfg.Warnings.Replace(warning.DurableStoreFull, texts)
 	}
 }
 
-// runRound runs a periodic round, updates the warnings about a nearly full stream, and returns how long that took.
+// runRound runs a periodic round, updates holderTexts, and returns how long that took.
 func (t *trimmer) runRound() (time.Duration, error) {
+	info := t.stream.lastInfo.Load()
+	if info == nil || t.stream.isLog() && !isHeld(&info.Config) {
+		t.holderTexts = nil
+		return 0, nil
+	}
 	if err := t.lock(t.cfg.Streams.Lifetime()); err != nil {
 		return 0, err
+	}
+	t.history.roundCount++
+	if t.stream.isLog() && t.holderTexts == nil && !t.isLogDue(info) {
+		t.unlock()
+		return 0, nil
 	}
 	start := time.Now()
 	ctx, cancel := t.cfg.Streams.WithTimeout(broker.ListTimeout)
@@ -112,35 +142,45 @@ func (t *trimmer) runRound() (time.Duration, error) {
 		err = r.trim()
 	}
 	t.unlock()
-	switch {
-	case err != nil && !errors.Is(err, errUnfinished) && !errors.Is(err, jetstream.ErrStreamNotFound):
+	if err != nil && !errors.Is(err, errUnfinished) && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0, err
-	case r != nil && r.usedPercent >= warningPercent:
-		err = r.reportHolders()
-		return time.Since(start), err
 	}
-	t.cfg.Warnings.Replace(warning.DurableStoreFull, nil)
+	var texts map[string]string
+	if r != nil {
+		if texts, err = r.describeHolders(); err != nil {
+			return 0, err
+		}
+	}
+	t.holderTexts = texts
 	return time.Since(start), nil
 }
 
-// makeRoom deletes the messages that were acked before the call; see sweep for maxActivity. The calls that wait for a
-// running round share the next one.
-func (t *trimmer) makeRoom(ctx context.Context, maxActivity consumerActivity) error {
+// makeRoom deletes messages that were acked before the call, so that wantedBytes fit; see sweep for maxActivity. The
+// calls that wait for a running round share the next one.
+func (t *trimmer) makeRoom(ctx context.Context, maxActivity consumerActivity, wantedBytes int64) error {
 	calledAt := time.Now()
 	if err := t.lock(ctx); err != nil {
 		return err
 	}
 	defer t.unlock()
-	if t.roomMadeAt[maxActivity].After(calledAt) {
+	made := &t.roomMade[maxActivity]
+	if made.startedAt.After(calledAt) && (made.wantedBytes >= wantedBytes || !t.stream.isLog()) {
 		return nil
 	}
 	start := time.Now()
 	r, err := t.startRound(ctx, true)
-	if r != nil {
-		err = r.sweep(maxActivity)
+	if r == nil {
+		t.review.Store(nil)
+		return err
 	}
-	if err == nil {
-		t.roomMadeAt[maxActivity] = start
+	r.wantedBytes = wantedBytes
+	if err := r.free(maxActivity); err != nil {
+		return err
 	}
-	return err
+	if err := r.reviewRoom(); err != nil {
+		return err
+	}
+	made.startedAt = start
+	made.wantedBytes = wantedBytes
+	return nil
 }

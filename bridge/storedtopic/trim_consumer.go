@@ -68,7 +68,7 @@ func (s *trimmedSubscription) overlaps(filter string) bool {
 }
 
 // listSubscriptions returns every consumer that exists throughout the call, or an error. A purge would delete the
-// messages of an unlisted consumer.
+// messages of an unlisted consumer. In a log, only durable subscriptions count.
 func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (subs []trimmedSubscription, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
@@ -77,21 +77,24 @@ func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (su
 	for info := range lister.Info() {
 		infos[info.Name] = info
 	}
-	names, err := t.cfg.Broker.ConsumerNames(ctx, durableTopicsStreamName)
+	names, err := t.cfg.Broker.ConsumerNames(ctx, t.stream.name)
 	if err = errors.Join(lister.Err(), err); err != nil {
 		return nil, err
 	}
 	// The names come from the leader of the cluster, which may not know yet that it has been replaced. The leader of
 	// the stream has its own count.
 	if s.CachedInfo().Config.Replicas > 1 {
-		if info, err := t.cfg.Streams.StreamInfo(ctx, durableTopicsStreamName); err != nil || info.State.Consumers > len(names) {
+		if info, err := t.cfg.Streams.StreamInfo(ctx, t.stream.name); err != nil || info.State.Consumers > len(names) {
 			return nil, cmp.Or(err, errListChanged)
 		}
 	}
 	for _, name := range names {
+		if t.stream.isLog() && !isDurableConsumer(name) {
+			continue
+		}
 		if infos[name] == nil {
 			// "Not found" is an error too, because a server that is starting says that of an existing consumer.
-			c, err := t.cfg.Broker.JS.Consumer(ctx, durableTopicsStreamName, name)
+			c, err := t.cfg.Broker.JS.Consumer(ctx, t.stream.name, name)
 			if err != nil {
 				return nil, fmt.Errorf("reading consumer %s: %w", name, err)
 			}

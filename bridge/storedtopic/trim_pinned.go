@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -36,10 +37,11 @@ const (
 // function must return when ctx ends, and must not send to a topic.
 type DeadLetterFunc func(ctx context.Context, d stream.Delivery, source router.Route, owner string) (isMoved bool, err error)
 
-// sweepPinned moves the pins of each subscription in which they hold at least half of an average subscription's share
-// of a nearly full stream. It then deletes the messages that they have held.
+// sweepPinned moves the pins that make a difference to the stream: those of a subscription that, together with the
+// subscriptions that pin at least half as much, could take up half of a nearly full stream. It then deletes the
+// messages that they have held.
 func (r *trimRound) sweepPinned() error {
-	if r.cfg.DeadLetter == nil || r.maxBytes <= 0 {
+	if r.cfg.DeadLetter == nil || r.info.Config.MaxBytes <= 0 {
 		return nil
 	}
 	for i := range r.subs {
@@ -47,24 +49,30 @@ func (r *trimRound) sweepPinned() error {
 			return err
 		}
 	}
+	lastSeqs := make([]uint64, len(r.subs))
+	pinnedBytes := make([]int64, len(r.subs))
+	for i := range r.subs {
+		var err error
+		if lastSeqs[i], pinnedBytes[i], err = r.measurePinned(&r.subs[i]); err != nil {
+			return err
+		}
+	}
+	sortedBytes := slices.Sorted(slices.Values(pinnedBytes))
 	deadline := time.Now().Add(maxPinMoveTime)
 	for i := range r.subs {
 		s := &r.subs[i]
-		lastSeq, bytes, err := r.measurePinned(s)
-		if err != nil {
-			return err
-		}
-		if bytes <= r.maxBytes*warningPercent/100/int64(2*len(r.subs)) {
+		smallerCount, _ := slices.BinarySearch(sortedBytes, pinnedBytes[i]/2)
+		if pinnedBytes[i]*int64(len(r.subs)-smallerCount) <= r.info.Config.MaxBytes*warningPercent/100/2 {
 			continue
 		}
 		oldFloor := s.floor
-		if s.moveErr = r.movePins(s, lastSeq, deadline); s.floor > oldFloor {
+		if s.moveErr = r.movePins(s, lastSeqs[i], deadline); s.floor > oldFloor {
 			// A dispatcher would deliver the copies in its window. It requeues them after the purge; see
 			// consumerActivity. A failure risks only a duplicate.
 			defer func() { _ = r.cfg.Dispatch.Flush(r.ctx, s.info.Stream, s.info.Name, 0) }()
 		}
 	}
-	return r.sweep(waiting) // Another node may have moved pins too.
+	return r.free(waiting) // Another node may have moved pins too.
 }
 
 // findUnpinnedFloor sets s.unpinnedFloor.
@@ -195,7 +203,7 @@ func (r *trimRound) movePins(s *trimmedSubscription, lastSeq uint64, deadline ti
 // readFirstFrom returns the first message from seq on that matches one of the filters, or nil.
 func (r *trimRound) readFirstFrom(seq uint64, filters []string) (first *jetstream.RawStreamMsg, _ error) {
 	for _, filter := range filters {
-		m, err := r.cfg.Broker.GetFromLeader(r.ctx, durableTopicsStreamName, map[string]any{"seq": seq, "next_by_subj": filter})
+		m, err := r.cfg.Broker.GetFromLeader(r.ctx, r.stream.name, map[string]any{"seq": seq, "next_by_subj": filter})
 		if err != nil && !isNotFound(err) {
 			return nil, err
 		}

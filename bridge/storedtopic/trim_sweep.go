@@ -23,8 +23,8 @@ const (
 	// A subject with largeSubjectBytes is purged even while its subscriptions are busy. So are all subjects if the
 	// stream has more than manySubjects.
 	largeSubjectBytes, manySubjects = 16 << 20, broker.MaxListedSubjects
-	// roundsPerReplicaCheck is how often sweepReplicas runs.
-	roundsPerReplicaCheck = 12
+	// roundsPerSlowCheck is how often sweepReplicas runs, and how often the subscriptions of a full log are measured.
+	roundsPerSlowCheck = 12
 )
 
 // errUnfinished means that a round has left messages for the next round.
@@ -33,17 +33,17 @@ var errUnfinished = errors.New("more subjects remain")
 // trimRound deletes messages according to one list of the subscriptions.
 type trimRound struct {
 	*trimmer
-	ctx    context.Context       // limits the age of the list
-	state  jetstream.StreamState // read before the list
-	readAt time.Time             // when state was read, by the server's clock
+	ctx   context.Context       // limits the age of the list
+	state jetstream.StreamState // read before the list
+	info  *jetstream.StreamInfo // the latest state; see refreshInfo
 	// lastSeq is the highest sequence that may be deleted. A subscription that is missing from the list was created
 	// later, and needs only later messages.
 	lastSeq         uint64
 	subs            []trimmedSubscription
 	filterCount     int                              // the filters that purge has examined
 	probes          map[backlogPosition]backlogProbe // a cache, because many subscriptions can have the same backlog
-	maxBytes        int64                            // the limit of the stream, if positive
-	usedPercent     int64                            // how full the stream was when it was last read
+	isUrgent        bool                             // a SEND is waiting for the round
+	wantedBytes     int64                            // the size of that SEND
 	checksReplicas  bool                             // sweepReplicas is due
 	hasRaisedFloors bool                             // raiseIdleFloors has run
 }
@@ -51,21 +51,23 @@ type trimRound struct {
 // trim deletes the messages of a periodic round. It disturbs subscriptions with unacked messages only while the stream
 // is nearly full.
 func (r *trimRound) trim() error {
-	if err := r.deleteExpired(); err != nil {
+	if err := errors.Join(r.deleteExpired(), r.deleteOld()); err != nil {
 		return err
 	}
 	for maxActivity := settled; maxActivity <= pinned; maxActivity++ {
-		if err := r.sweep(maxActivity); err != nil {
+		if err := r.free(maxActivity); err != nil {
 			return err
 		}
-		if r.usedPercent >= warningPercent {
-			s, err := r.cfg.Streams.FindStream(durableTopicsStreamName)
-			if err != nil {
+		if usedPercent(r.info) >= warningPercent {
+			if err := r.refreshInfo(); err != nil {
 				return err
 			}
-			r.usedPercent = usedPercent(s.CachedInfo())
 		}
-		if r.usedPercent < warningPercent {
+		percent, err := r.heldPercent()
+		if err != nil {
+			return err
+		}
+		if percent < warningPercent {
 			break
 		}
 	}
@@ -75,21 +77,50 @@ func (r *trimRound) trim() error {
 	return nil
 }
 
+// free deletes the messages that the stream need not keep. See sweep for maxActivity.
+func (r *trimRound) free(maxActivity consumerActivity) error {
+	switch {
+	case maxActivity == pinned:
+		return r.sweepPinned()
+	case r.stream.isLog():
+		return r.deleteOldest()
+	}
+	return r.sweep(maxActivity, r.lastSeq)
+}
+
+func (r *trimRound) refreshInfo() error {
+	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+	defer cancel()
+	info, err := r.stream.currentInfo(ctx)
+	if info == nil {
+		return err
+	}
+	r.info = info // An outdated list of subjects does not matter here.
+	return nil
+}
+
+// lastSeqOlderThan returns the sequence up to which all messages are older than age. It is at most r.lastSeq.
+func (r *trimRound) lastSeqOlderThan(age time.Duration) (uint64, error) {
+	kept, err := r.cfg.Broker.GetFromLeader(r.ctx, r.stream.name, map[string]any{"start_time": r.info.TimeStamp.Add(-age), "next_by_subj": ">"})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return r.lastSeq, nil
+	}
+	return min(r.lastSeq, kept.Sequence-1), err
+}
+
 // deleteExpired applies store.durable_max_age. The stream's own maximum age would delete messages without a trace.
 func (r *trimRound) deleteExpired() error {
-	cutoff := r.readAt.Add(-r.cfg.Store.DurableMaxAge)
-	if r.cfg.Store.DurableMaxAge == 0 || !r.state.FirstTime.Before(cutoff) {
+	age := r.cfg.Store.DurableMaxAge
+	if age == 0 || r.stream.isLog() || r.info.TimeStamp.Sub(r.state.FirstTime) <= age {
 		return nil
 	}
-	lastSeq := r.lastSeq
-	if kept, err := r.cfg.Broker.GetFromLeader(r.ctx, durableTopicsStreamName, map[string]any{"start_time": cutoff, "next_by_subj": ">"}); err == nil {
-		lastSeq = min(lastSeq, kept.Sequence-1)
-	} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
+	lastSeq, err := r.lastSeqOlderThan(age)
+	if err != nil {
 		return err
 	}
 	var filters []string
 	for _, s := range r.subs {
-		hasExpired, err := r.cfg.Broker.HasMessageInRange(r.ctx, durableTopicsStreamName, s.filters, s.floor+1, lastSeq)
+		hasExpired, err := r.cfg.Broker.HasMessageInRange(r.ctx, r.stream.name, s.filters, s.floor+1, lastSeq)
 		if err != nil {
 			return err
 		}
@@ -110,26 +141,25 @@ func (r *trimRound) deleteExpired() error {
 
 // startRound reads the stream and then its consumers. It returns nil if there is nothing to do. The caller holds
 // t.semaphore.
-func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, error) {
-	s, err := t.cfg.Streams.FindStream(durableTopicsStreamName)
+func (t *trimmer) startRound(ctx context.Context, isUrgent bool) (*trimRound, error) {
+	s, err := t.cfg.Streams.FindStream(t.stream.name)
 	if err != nil || !IsOwnStream(&s.CachedInfo().Config) {
 		return nil, err
 	}
 	h, isReplicated := &t.history, s.CachedInfo().Config.Replicas > 1
-	h.roundCount++
-	checksReplicas := isReplicated && h.roundCount%roundsPerReplicaCheck == 0
+	checksReplicas := isReplicated && !isUrgent && !t.stream.isLog() && h.roundCount%roundsPerSlowCheck == 0
 	if s.CachedInfo().State.Msgs == 0 && !checksReplicas {
 		return nil, nil
 	}
 	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	info, err := t.cfg.Broker.ListSubjects(infoCtx, durableTopicsStreamName, ">")
+	info, err := t.cfg.Broker.ListSubjects(infoCtx, t.stream.name, ">")
 	if err != nil {
 		return nil, err
 	}
 	r := &trimRound{
-		trimmer: t, ctx: ctx, state: info.State, readAt: info.TimeStamp, lastSeq: info.State.LastSeq, usedPercent: usedPercent(info),
-		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas, maxBytes: info.Config.MaxBytes,
+		trimmer: t, ctx: ctx, state: info.State, info: info, lastSeq: info.State.LastSeq,
+		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas, isUrgent: isUrgent,
 	}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = trimHistory{streamCreatedAt: info.Created}
@@ -137,7 +167,7 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	if time.Since(h.emptySeqsSince) > emptySeqsTTL {
 		h.emptySeqs, h.emptySeqsSince = make(map[string]uint64), time.Now()
 	}
-	if isReplicated && !isFull {
+	if isReplicated && !isUrgent {
 		// Give all servers time to learn of new consumers, for example after a pause or during a restore.
 		r.lastSeq, h.lastSeq = min(r.lastSeq, h.lastSeq), r.lastSeq
 	}
@@ -161,12 +191,12 @@ func (r *trimRound) addUnlistedSubjects() {
 	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
 	defer cancel()
 	seq := r.state.FirstSeq + rand.N(r.state.LastSeq-r.state.FirstSeq+1) //nolint:gosec // The choice is not a secret.
-	m, err := r.cfg.Broker.GetFromLeader(ctx, durableTopicsStreamName, map[string]any{"seq": seq, "next_by_subj": ">"})
+	m, err := r.cfg.Broker.GetFromLeader(ctx, r.stream.name, map[string]any{"seq": seq, "next_by_subj": ">"})
 	if err != nil {
 		return // The next round takes another sample.
 	}
 	filters := enclosingFilters(m.Subject)[1:]
-	if info, err := r.cfg.Broker.ListSubjects(ctx, durableTopicsStreamName, filters[rand.N(len(filters))]); err == nil { //nolint:gosec // Neither is this.
+	if info, err := r.cfg.Broker.ListSubjects(ctx, r.stream.name, filters[rand.N(len(filters))]); err == nil { //nolint:gosec // Neither is this.
 		maps.Copy(r.state.Subjects, info.State.Subjects)
 	}
 }
@@ -177,8 +207,9 @@ type trimScope struct {
 	activity consumerActivity // the highest among them
 }
 
-func (r *trimRound) scopeOf(filter string) trimScope {
-	sc := trimScope{floor: r.lastSeq}
+// scopeOf returns the scope of a filter. Its floor is at most lastSeq.
+func (r *trimRound) scopeOf(filter string, lastSeq uint64) trimScope {
+	sc := trimScope{floor: lastSeq}
 	for i := range r.subs {
 		if s := &r.subs[i]; s.overlaps(filter) {
 			sc.floor, sc.activity = min(sc.floor, s.floor), max(sc.activity, s.activity)
@@ -187,15 +218,12 @@ func (r *trimRound) scopeOf(filter string) trimScope {
 	return sc
 }
 
-// sweep deletes the messages that no subscription needs. It leaves out the subjects of subscriptions above
-// maxActivity. The subjects are visited in random order, so that none is always left unfinished.
-func (r *trimRound) sweep(maxActivity consumerActivity) error {
-	if maxActivity == pinned {
-		return r.sweepPinned()
-	}
+// sweep deletes the messages up to lastSeq that no subscription needs. It leaves out the subjects of subscriptions
+// above maxActivity. The subjects are visited in random order, so that none is always left unfinished.
+func (r *trimRound) sweep(maxActivity consumerActivity, lastSeq uint64) error {
 	emptySeqs, scopes := r.history.emptySeqs, make(map[string]trimScope)
 	for subject, count := range r.state.Subjects {
-		subjectScope, allowed, filters := r.scopeOf(subject), maxActivity, []string{subject}
+		subjectScope, allowed, filters := r.scopeOf(subject, lastSeq), maxActivity, []string{subject}
 		if count*(r.state.Bytes/max(r.state.Msgs, 1)) >= largeSubjectBytes || r.state.NumSubjects > manySubjects {
 			allowed = max(allowed, busy)
 		}
@@ -210,7 +238,7 @@ func (r *trimRound) sweep(maxActivity consumerActivity) error {
 			if filter == subject {
 				sc = subjectScope
 			} else if !ok {
-				sc = r.scopeOf(filter)
+				sc = r.scopeOf(filter, lastSeq)
 				scopes[filter] = sc
 			}
 			// A wildcard only saves requests, which is no reason to disturb a waiting subscription.
@@ -237,14 +265,14 @@ func (r *trimRound) sweepReplicas() error {
 		}
 	}
 	for filter := range filters {
-		sc := r.scopeOf(filter)
+		sc := r.scopeOf(filter, r.lastSeq)
 		if sc.activity != settled {
 			continue
 		}
 		p, err := r.probe(backlogPosition{filter, 0})
 		if err == nil && p.count > 0 && p.firstSeq <= sc.floor {
 			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
-			_, err = r.cfg.Broker.PurgeSubjectBefore(ctx, durableTopicsStreamName, filter, sc.floor+1)
+			_, err = r.cfg.Broker.PurgeSubjectBefore(ctx, r.stream.name, filter, sc.floor+1)
 			cancel()
 		}
 		if err != nil {
@@ -271,7 +299,7 @@ func (r *trimRound) raiseIdleFloors() error {
 	for i := 0; i < len(r.subs) && !r.hasRaisedFloors; i++ {
 		if s := &r.subs[i]; !s.hasBacklog {
 			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
-			hasMessage, err := r.cfg.Broker.HasMessageInRange(ctx, durableTopicsStreamName, s.filters, s.floor+1, r.lastSeq)
+			hasMessage, err := r.cfg.Broker.HasMessageInRange(ctx, r.stream.name, s.filters, s.floor+1, r.lastSeq)
 			if cancel(); err != nil {
 				return err
 			}
@@ -295,14 +323,14 @@ func (r *trimRound) purge(filter string, seq uint64) (count uint64, _ error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
 	defer cancel()
-	first, err := r.cfg.Broker.GetFromLeader(ctx, durableTopicsStreamName, map[string]any{"seq": 1, "next_by_subj": filter})
+	first, err := r.cfg.Broker.GetFromLeader(ctx, r.stream.name, map[string]any{"seq": 1, "next_by_subj": filter})
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound):
 		seq, err = r.lastSeq, nil
 	case err == nil && first.Sequence > seq:
 		seq = first.Sequence - 1
 	case err == nil:
-		count, err = r.cfg.Broker.PurgeSubjectBefore(ctx, durableTopicsStreamName, filter, seq+1)
+		count, err = r.cfg.Broker.PurgeSubjectBefore(ctx, r.stream.name, filter, seq+1)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("purging subject %s: %w", filter, err)

@@ -13,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 const (
@@ -47,25 +46,69 @@ func usedPercent(info *jetstream.StreamInfo) int64 {
 	return 100 * int64(info.State.Bytes) / info.Config.MaxBytes
 }
 
-// reportHolders raises a warning for each of the subscriptions that hold the most space. Several can hold the same
-// messages. A subscription also holds the acked messages after an unacked one, so its backlog is no measure.
-func (r *trimRound) reportHolders() error {
-	holders := slices.DeleteFunc(r.subs, func(s trimmedSubscription) bool { return !s.hasBacklog })
-	heldBytes := make(map[string]int64)
-	for _, s := range holders {
-		for _, filter := range s.filters {
-			bytes, err := r.estimateBytes(backlogPosition{filter, s.floor}, 0, r.state.LastSeq)
+// holder is a subscription with a backlog, and the estimated size of the messages that it keeps in the stream. That
+// includes the acked messages after an unacked one. Several subscriptions can hold the same messages.
+type holder struct {
+	*trimmedSubscription
+	bytes int64
+}
+
+// findHolders returns the holders, largest first.
+func (r *trimRound) findHolders() (holders []holder, _ error) {
+	for i := range r.subs {
+		h := holder{trimmedSubscription: &r.subs[i]}
+		if !h.hasBacklog {
+			continue
+		}
+		for _, filter := range h.filters {
+			bytes, err := r.estimateBytes(backlogPosition{filter, h.floor}, 0, r.state.LastSeq)
 			if err != nil {
-				return err
+				return nil, err
 			}
-			heldBytes[s.info.Name] += bytes
+			h.bytes += bytes
+		}
+		holders = append(holders, h)
+	}
+	slices.SortStableFunc(holders, func(a, b holder) int { return cmp.Compare(b.bytes, a.bytes) })
+	return holders, nil
+}
+
+// totalBytes adds up the result of findHolders. Of those that overlap, only the largest counts.
+func totalBytes(holders []holder) (total int64) {
+	var counted []string
+	for _, h := range holders {
+		if !slices.ContainsFunc(counted, h.overlaps) {
+			counted = append(counted, h.filters...)
+			total += h.bytes
 		}
 	}
-	slices.SortStableFunc(holders, func(a, b trimmedSubscription) int { return cmp.Compare(heldBytes[b.info.Name], heldBytes[a.info.Name]) })
+	return total
+}
+
+// heldPercent returns how much of the size limit the subscriptions hold. It is only an upper bound if that is below
+// warningPercent.
+func (r *trimRound) heldPercent() (int64, error) {
+	percent := usedPercent(r.info)
+	if percent < warningPercent || !r.stream.isLog() {
+		return percent, nil
+	}
+	holders, err := r.findHolders()
+	return min(percent, 100*totalBytes(holders)/r.info.Config.MaxBytes), err
+}
+
+// describeHolders returns a warning for each of the subscriptions that hold the most space of a nearly full stream.
+func (r *trimRound) describeHolders() (map[string]string, error) {
+	percent, err := r.heldPercent()
+	if err != nil || percent < warningPercent {
+		return nil, err
+	}
+	holders, err := r.findHolders()
+	if err != nil {
+		return nil, err
+	}
 	texts := make(map[string]string)
 	for _, s := range holders[:min(len(holders), maxReportedHolders)] {
-		bytes := heldBytes[s.info.Name]
-		if bytes < heldBytes[holders[0].info.Name]/2 {
+		if s.bytes < holders[0].bytes/2 {
 			break
 		}
 		d, isDurable := r.cfg.durableOf(s.info)
@@ -74,13 +117,12 @@ func (r *trimRound) reportHolders() error {
 			name, command = "the NATS consumer "+d.Consumer, "nats consumer rm "+d.Stream+" "+d.Consumer
 		}
 		texts[d.ID()] = fmt.Sprintf("durable subscriptions use %d%% of store.max_bytes, and at the limit their topics reject messages; "+
-			"%s holds about %d KiB; consume its messages, discard them with `%s`, or raise store.max_bytes", r.usedPercent, name, bytes>>10, command)
+			"%s holds about %d KiB; consume its messages, discard them with `%s`, or raise store.max_bytes", percent, name, s.bytes>>10, command)
 		if s.moveErr != nil {
 			texts[d.ID()] += "; its oldest unacknowledged message cannot be dead-lettered: " + s.moveErr.Error()
 		}
 	}
-	r.cfg.Warnings.Replace(warning.DurableStoreFull, texts)
-	return nil
+	return texts, nil
 }
 
 // estimateBytes estimates the size of those messages after start whose sequence is above low and at most high. It
@@ -115,7 +157,7 @@ func (r *trimRound) probe(at backlogPosition) (backlogProbe, error) {
 	// Encoding strings and numbers cannot fail.
 	request, _ := json.Marshal(map[string]any{"seq": at.seq + 1, "next_by_subj": at.filter, "batch": 1})
 	var first, end *nats.Msg
-	if err = nc.PublishRequest(r.cfg.Streams.APIPrefix+"DIRECT.GET."+durableTopicsStreamName, inbox.Subject, request); err == nil {
+	if err = nc.PublishRequest(r.cfg.Streams.APIPrefix+"DIRECT.GET."+r.stream.name, inbox.Subject, request); err == nil {
 		first, err = inbox.NextMsgWithContext(ctx)
 	}
 	if err == nil && first.Header.Get("Status") == "404" && first.Header.Get(nats.JSStream) == "" {

@@ -65,6 +65,28 @@ func (w *PublishWindow) AdmitWithoutDrop(messageCount, byteCount int, length Len
 	return w.admit(messageCount, byteCount, length, w.lengthLimit.Load())
 }
 
+// AdmitLeaving is like Admit for a stream that rejects messages at its size limit and has no length limit. It always
+// checks for room, and returns ErrQueueFull unless spareBytes stay free.
+func (w *PublishWindow) AdmitLeaving(messageCount, byteCount int, spareBytes int64) error {
+	endClaim := w.Claim(0)
+	defer endClaim()
+	if !w.lockAdmission() {
+		return broker.ErrTimeout
+	}
+	defer func() { <-w.admission }()
+	var err error
+	if info := w.LastInfo(); info != nil && info.Config.Discard != jetstream.DiscardNew {
+		err = w.measure() // The stream has changed since.
+	}
+	if err == nil {
+		err = w.checkRoom(int64(byteCount) + spareBytes)
+	}
+	if err == nil && !w.Acquire(messageCount, byteCount) {
+		err = ErrStreamDeleted
+	}
+	return err
+}
+
 func (w *PublishWindow) admit(messageCount, byteCount int, length Length, limit *lengthLimit) (err error) {
 	if w.claimCount.Load() == 0 && limit == nil {
 		if !w.Acquire(messageCount, byteCount) {

@@ -32,8 +32,12 @@ func ParseDuration(text string) (time.Duration, error) {
 	return time.Duration(days)*day + rest, nil
 }
 
-// FormatDuration returns a short text that [ParseDuration] parses back to d, such as "1h30m", "24h" or "14d".
+// FormatDuration returns a short text that [ParseDuration] parses back to d, such as "1h30m", "24h" or "14d". The
+// exception is [AutoAge], which only settings accept.
 func FormatDuration(d time.Duration) string {
+	if d == AutoAge {
+		return "auto"
+	}
 	if d <= day {
 		return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 	}

@@ -183,7 +183,9 @@ func (v *validator) checkLifetime(path string, lifetime time.Duration, hintForZe
 
 func (v *validator) checkStore(c ValidationInput) {
 	v.checkLifetime("store.durable_max_age", c.Store.DurableMaxAge, "0 means no age limit")
-	v.checkLifetime("store.max_age", c.Store.MaxAge, "0 means no age limit")
+	if c.Store.MaxAge != config.AutoAge {
+		v.checkLifetime("store.max_age", c.Store.MaxAge, "0 means no age limit")
+	}
 	checkMin(v, "store.max_messages", c.Store.MaxMessages, 0, "0 means no limit")
 	v.checkStreamSize("store.max_bytes", c.Store.MaxBytes, c.Limits.Body, "0 means no limit")
 }

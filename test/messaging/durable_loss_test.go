@@ -14,23 +14,20 @@ import (
 // TestSubscriptionBehindRetention checks that only the subscription that misses messages causes a warning.
 func TestSubscriptionBehindRetention(t *testing.T) {
 	t.Parallel()
-	for _, limit := range []string{"max_age", "max_messages", "max_bytes", "max_bytes and resume", "max_age at restart"} {
+	for _, limit := range []string{"max_age", "max_messages", "max_messages and resume", "max_age at restart"} {
 		t.Run(limit, bubble.Wrap(func(t *testing.T) {
 			d := deployDurableStore(t, single, func(c *connector.Config) {
 				c.Destinations.StoredTopics = []string{"/topic/s/>"}
 				switch limit {
 				case "max_age":
 					c.Store.MaxAge = 3 * time.Second
-				case "max_messages":
+				case "max_messages", "max_messages and resume":
 					c.Store.MaxMessages = 5
 				}
 			})
 			d.send("eve", 1, 1, "/topic/s/other")
 			d.leaveSubscriptions("eve", "/topic/s/a")
 			c, size := d.connect("alice"), 10
-			if strings.HasPrefix(limit, "max_bytes") {
-				size = fillSize
-			}
 			c.Subscribe("prompt", "/topic/s/a", "durable", "true")
 			if limit != "max_age at restart" {
 				c.Subscribe("quiet", "/topic/s/quiet", "durable", "true")
@@ -40,7 +37,7 @@ func TestSubscriptionBehindRetention(t *testing.T) {
 				c.ExpectMessage(paddedNumber(i, size))
 			}
 			switch limit {
-			case "max_bytes and resume":
+			case "max_messages and resume":
 				c = d.connect("eve")
 				subscribeDurably(c, "0", "/topic/s/a")
 				for string(c.ExpectFrame("MESSAGE").Body) != paddedNumber(19, size) {

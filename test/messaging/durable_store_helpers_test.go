@@ -66,7 +66,7 @@ func (d *durableDeployment) connect(user string) *rig.Client {
 
 // subscribeDurably attaches c to the durable subscription or the virtual topic's queue with the given name.
 func subscribeDurably(c *rig.Client, name, destination string, headerPairs ...string) {
-	if strings.HasPrefix(destination, "/topic/") {
+	if strings.HasPrefix(destination, "/topic") {
 		headerPairs = append(headerPairs, "durable-subscription-name", name)
 	}
 	c.SendFrame(rig.Subscribe(name, destination, headerPairs...))

@@ -32,7 +32,6 @@ func TestFullStoreKeepsOtherBacklogs(t *testing.T) {
 		c.Subscribe("forgotten", "/topic/b", "durable", "true")
 		c.SendWithReceipt("UNSUBSCRIBE", "id", "forgotten")
 		d.fillStore(c, "/topic/b", nil)
-		d.connect("eve").ExpectRefusal(rig.Send(virtualTopic, paddedNumber(0, fillSize)), storeFullText)
 		d.purgeHolder(`"forgotten" to "/topic/@test.b"`)
 		d.awaitWarnings("durable_store_full", 0)
 		d.expectAll("alice", "0", consumerQueue, 50, 10)

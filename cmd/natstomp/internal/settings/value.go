@@ -26,7 +26,10 @@ func parseText(t reflect.Type, text string) (any, error) {
 	case encoding.TextUnmarshaler:
 		err = p.UnmarshalText([]byte(text))
 	case *time.Duration:
-		*p, err = config.ParseDuration(text)
+		*p = config.AutoAge // Validation rejects it for other settings than store.max_age.
+		if text != "auto" {
+			*p, err = config.ParseDuration(text)
+		}
 	case *bool:
 		*p, err = parseBool(text)
 	case *int:

@@ -136,6 +136,7 @@ func New(cfg Config) *Bridge {
 		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
 		Store: cfg.Store, Topics: cfg.StoredTopics, AllowDurable: cfg.AllowDurable, MaxDurables: cfg.Limits.Durables, UserShare: cfg.Limits.UserShare,
 		QueueSettings: cfg.QueueSettings, CheckInterval: cfg.DurableCheckInterval, MessageDefaults: cfg.MessageDefaults, DeadLetter: cfg.DeadLetterPinned,
+		Resend: b.resendSkipped,
 	})
 	return b
 }
@@ -252,6 +253,7 @@ func (b *Bridge) Stop(ctx context.Context) broker.DeliveryWatermarks {
 	if !b.cfg.Broker.IsShared() {
 		watermarks.MaxDeliveredSeqByStream = b.collectWatermarks(ctx)
 	}
+	b.StoredTopics.SaveCheckpoints(ctx)
 	b.Streams.Stop()
 	watermarks.Retries = b.Streams.Retries()
 	b.RPC.Stop()

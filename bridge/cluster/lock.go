@@ -44,9 +44,7 @@ func NewLocker(b *broker.Broker, streams *stream.Client, log *slog.Logger) *Lock
 // lock acquires the lock named key, and polls NATS until it is free or ctx ends. The lock is held until the caller
 // calls unlock, but for at most 5 s. After an error, unlock is nil.
 func (l *Locker) lock(ctx context.Context, key string) (unlock func(), err error) {
-	kv, err := l.openBucket(ctx, jetstream.KeyValueConfig{
-		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20,
-	})
+	kv, err := l.openLockBucket(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +65,12 @@ func (l *Locker) lock(ctx context.Context, key string) (unlock func(), err error
 			l.log.Debug("failed to release lock; it will expire automatically", "key", key, "err", err)
 		}
 	}, nil
+}
+
+func (l *Locker) openLockBucket(ctx context.Context) (jetstream.KeyValue, error) {
+	return l.openBucket(ctx, jetstream.KeyValueConfig{
+		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20,
+	})
 }
 
 // openBucket returns the bucket that config names, and creates it if it does not exist.

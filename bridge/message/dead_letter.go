@@ -37,6 +37,8 @@ const (
 	RejectedReason = "rejected"
 	// ExpiredReason is the reason of a dead letter that has expired in its queue.
 	ExpiredReason = "expired"
+	// ReturnedReason is the reason of a dead letter that has returned from clients too often, or cannot be requeued.
+	ReturnedReason = "returned"
 	// StoreFullReason is the reason of a dead letter that has kept the store of durable subscriptions full.
 	StoreFullReason = "store_full"
 	// maxConsecutiveExpiries is how often in a row an expired message may move to the target of its queue.

@@ -61,6 +61,8 @@ func (c *Checker) findBindingProblem(ctx context.Context, b router.Binding) (pro
 		return "the consumer " + b.Consumer + ", which does not exist in the stream " + b.Stream, nil
 	case errors.Is(err, jetstream.ErrNotPullConsumer), consumer != nil && consumer.CachedInfo().Config.AckPolicy != jetstream.AckExplicitPolicy:
 		return "the consumer " + b.Consumer + ", which is not a pull consumer with explicit acks", nil
+	case consumer != nil && c.cfg.Bridge.Streams.IsUnsafeConsumer(consumer.CachedInfo()):
+		return "the replicated consumer " + b.Consumer + ", which needs memory storage to survive a restart of NATS", nil
 	}
 	return "", err
 }

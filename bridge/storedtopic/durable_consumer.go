@@ -149,3 +149,11 @@ func (c *Config) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	s.Topic = c.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[routingPatternKey])
 	return s, true
 }
+
+// source returns the destination from which the subscription's dead letters come.
+func (s *Durable) source() router.Route {
+	if s.IsVirtualQueue {
+		return router.Route{Pattern: router.Queues, Channel: s.Name, Wildcard: s.Topic.Wildcard}
+	}
+	return s.Topic
+}

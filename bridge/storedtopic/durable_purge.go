@@ -162,6 +162,11 @@ func (p *purger) respond(ackSubjects []string, payload string) error {
 	if len(ackSubjects) == 0 {
 		return nil
 	}
+	if payload == "+ACK" {
+		for _, subject := range ackSubjects {
+			p.client.LogAck(subject)
+		}
+	}
 	last := len(ackSubjects) - 1
 	for _, subject := range ackSubjects[:last] {
 		if err := p.broker.ControlConn.Publish(subject, []byte(payload)); err != nil {

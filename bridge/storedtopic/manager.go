@@ -83,6 +83,8 @@ type Config struct {
 	// CheckInterval is how often the Manager deletes the acked messages of durable subscriptions, and looks for
 	// subscriptions that native clients have deleted. The default is 5 s.
 	CheckInterval time.Duration
+	// Resend stores a copy of a message that only its subscription receives. It must not do so twice.
+	Resend func(SkippedMessage) error
 }
 
 // Manager manages the streams that store topics, and the subscriptions that read them. Its methods are safe for
@@ -98,6 +100,7 @@ type Manager struct {
 	configuredSubjects    atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	indexReloadSemaphore  chan struct{}            // capacity 1; serializes reloadSubjectIndex
 	topicsChangedSub      *nats.Subscription
+	ackQuerySub           *nats.Subscription
 	lastDurableStreamInfo atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDeletedDurables last polled it
 	subjectTurns          share.Turns                          // keeps one user from filling the line for updateSubjects
 	// isIndexRefreshPending is true while a call of RefreshIndex is scheduled, and isSubjectPrunePending while a call
@@ -153,6 +156,10 @@ func (m *Manager) Start(ctx context.Context) (err error) {
 		m.cfg.Streams.StartGoroutine(func() { m.indexAgreement.Run(m.cfg.Streams.Lifetime()) })
 	}
 	m.topicsChangedSub, err = m.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) { m.scheduleIndexRefresh() })
+	if err == nil && m.cfg.Broker.IsExternal() {
+		m.cfg.Streams.StartGoroutine(m.watchCheckpoints)
+		m.ackQuerySub, err = m.cfg.Broker.ControlConn.Subscribe(acksSubject, m.answerAckQuery)
+	}
 	if err != nil || m.cfg.Broker.IsShared() {
 		return err
 	}
@@ -167,11 +174,13 @@ func (m *Manager) Start(ctx context.Context) (err error) {
 	return m.ApplyConfiguredTopics(ctx, true)
 }
 
-// Stop ends the subscription that Start has made. The goroutines end when Config.Streams stops.
+// Stop ends the subscriptions that Start has made. The goroutines end when Config.Streams stops.
 func (m *Manager) Stop() {
-	if m.topicsChangedSub != nil {
-		// This fails only if the connection is closed, which has ended the subscription too.
-		_ = m.topicsChangedSub.Unsubscribe()
+	for _, sub := range []*nats.Subscription{m.topicsChangedSub, m.ackQuerySub} {
+		if sub != nil {
+			// This fails only if the connection is closed, which has ended the subscription too.
+			_ = sub.Unsubscribe()
+		}
 	}
 }
 

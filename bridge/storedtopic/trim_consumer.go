@@ -39,6 +39,7 @@ type trimmedSubscription struct {
 	floor      uint64 // the subscription needs no message up to this sequence
 	hasBacklog bool   // can be false for a moment after a message was stored
 	activity   consumerActivity
+	isInDoubt  bool // the floor that NATS reports may be too high; see checkpoint.go
 
 	// The following fields are set by sweepPinned.
 	unpinnedFloor uint64 // the floor that the subscription would have without its pins
@@ -67,9 +68,22 @@ func (s *trimmedSubscription) overlaps(filter string) bool {
 	return slices.ContainsFunc(s.filters, func(f string) bool { return router.Overlap(f, filter) })
 }
 
-// listSubscriptions returns every consumer that exists throughout the call, or an error. A purge would delete the
-// messages of an unlisted consumer. In a log, only durable subscriptions count.
-func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (subs []trimmedSubscription, _ error) {
+// listSubscriptions sets r.subs. In a log, only durable subscriptions count.
+func (r *trimRound) listSubscriptions(s jetstream.Stream) error {
+	infos, err := r.cfg.listConsumers(r.ctx, s, func(name string) bool { return !r.stream.isLog() || isDurableConsumer(name) })
+	if err != nil {
+		return err
+	}
+	for _, info := range infos {
+		r.subs = append(r.subs, r.newSubscription(info))
+	}
+	return r.limitToCheckpoints()
+}
+
+// listConsumers returns every wanted consumer that exists throughout the call, or an error. A purge would delete the
+// messages of an unlisted consumer.
+func (c *Config) listConsumers(ctx context.Context, s jetstream.Stream, isWanted func(name string) bool) (list []*jetstream.ConsumerInfo, _ error) {
+	streamName := s.CachedInfo().Config.Name
 	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
 	// This list lacks the name of a consumer that has no leader, and can skip one if it changes between two pages.
@@ -77,30 +91,30 @@ func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (su
 	for info := range lister.Info() {
 		infos[info.Name] = info
 	}
-	names, err := t.cfg.Broker.ConsumerNames(ctx, t.stream.name)
+	names, err := c.Broker.ConsumerNames(ctx, streamName)
 	if err = errors.Join(lister.Err(), err); err != nil {
 		return nil, err
 	}
 	// The names come from the leader of the cluster, which may not know yet that it has been replaced. The leader of
 	// the stream has its own count.
 	if s.CachedInfo().Config.Replicas > 1 {
-		if info, err := t.cfg.Streams.StreamInfo(ctx, t.stream.name); err != nil || info.State.Consumers > len(names) {
+		if info, err := c.Streams.StreamInfo(ctx, streamName); err != nil || info.State.Consumers > len(names) {
 			return nil, cmp.Or(err, errListChanged)
 		}
 	}
 	for _, name := range names {
-		if t.stream.isLog() && !isDurableConsumer(name) {
+		if !isWanted(name) {
 			continue
 		}
 		if infos[name] == nil {
 			// "Not found" is an error too, because a server that is starting says that of an existing consumer.
-			c, err := t.cfg.Broker.JS.Consumer(ctx, t.stream.name, name)
+			consumer, err := c.Broker.JS.Consumer(ctx, streamName, name)
 			if err != nil {
 				return nil, fmt.Errorf("reading consumer %s: %w", name, err)
 			}
-			infos[name] = c.CachedInfo()
+			infos[name] = consumer.CachedInfo()
 		}
-		subs = append(subs, t.newSubscription(infos[name]))
+		list = append(list, infos[name])
 	}
-	return subs, nil
+	return list, nil
 }

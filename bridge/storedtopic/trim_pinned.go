@@ -175,12 +175,15 @@ func (r *trimRound) movePins(s *trimmedSubscription, lastSeq uint64, deadline ti
 			return err
 		}
 		d, _ := r.cfg.durableOf(c.CachedInfo())
-		s.floor = max(s.floor, stream.AckFloor(d.info))
+		floor := max(s.floor, stream.AckFloor(d.info))
+		if !r.cfg.needsCheckpoints(r.info) || !s.isInDoubt && electedAtNanos(d.info) == electedAtNanos(s.info) {
+			s.floor = floor
+		}
 		isLate := previousSeq > 0 && time.Now().After(deadline)
-		if d.IsPaused || d.info.NumAckPending == 0 || s.floor < previousSeq && !mayPassFloor || isLate {
+		if d.IsPaused || d.info.NumAckPending == 0 || floor < previousSeq && !mayPassFloor || isLate {
 			return nil
 		}
-		m, err := r.readFirstFrom(max(d.firstSeq, s.floor+1, previousSeq+1), d.filters)
+		m, err := r.readFirstFrom(max(d.firstSeq, floor+1, previousSeq+1), d.filters)
 		if err != nil || m == nil {
 			return err
 		}
@@ -222,11 +225,7 @@ func (r *trimRound) movePin(d *Durable, m *jetstream.RawStreamMsg) (isMoved bool
 	if message.IsForOtherConsumer(m.Header, d.Consumer) {
 		return false, r.cfg.Streams.Ack(delivery)
 	}
-	source := d.Topic
-	if d.IsVirtualQueue {
-		source = router.Route{Pattern: router.Queues, Channel: d.Name, Wildcard: d.Topic.Wildcard}
-	}
-	isMoved, err := r.cfg.DeadLetter(r.ctx, delivery, source, d.info.Config.Metadata[share.OwnerMetadataKey])
+	isMoved, err := r.cfg.DeadLetter(r.ctx, delivery, d.source(), d.info.Config.Metadata[share.OwnerMetadataKey])
 	if isMoved {
 		r.cfg.Warnings.Raise(warning.SubscriptionBehind, d.ID(), fmt.Sprintf("%s had a few unacknowledged messages that filled store.max_bytes "+
 			"with acknowledged ones; they were dead-lettered with the reason store_full; see `natstomp queues ls` and `natstomp queues redrive`", d.describe()))

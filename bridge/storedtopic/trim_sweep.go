@@ -171,7 +171,7 @@ func (t *trimmer) startRound(ctx context.Context, isUrgent bool) (*trimRound, er
 		// Give all servers time to learn of new consumers, for example after a pause or during a restore.
 		r.lastSeq, h.lastSeq = min(r.lastSeq, h.lastSeq), r.lastSeq
 	}
-	if r.subs, err = t.listSubscriptions(ctx, s); err != nil {
+	if err := r.listSubscriptions(s); err != nil {
 		return nil, fmt.Errorf("listing consumers: %w", err)
 	}
 	if r.state.NumSubjects > broker.MaxListedSubjects {

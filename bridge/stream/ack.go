@@ -64,7 +64,9 @@ func (d *Delivery) IsFinal() bool {
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
 // returns an error, the message will be redelivered. The ack may be held back briefly; see heldAcks.
 func (c *Client) Ack(d Delivery) error {
-	if d.countAck(); d.subscription != nil && d.subscription.stream.holdAck(&d) {
+	c.LogAck(d.Reply)
+	d.countAck()
+	if d.subscription != nil && d.subscription.stream.holdAck(&d) {
 		return nil
 	}
 	return c.sendAck(d.Reply, ackPayload)
@@ -74,6 +76,7 @@ func (c *Client) Ack(d Delivery) error {
 // failed. done receives the joined errors and must not block.
 func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	for i := range deliveries {
+		c.LogAck(deliveries[i].Reply)
 		deliveries[i].countAck()
 	}
 	c.sendConfirmedAcks(deliveries, nil, done)

@@ -23,6 +23,8 @@ var (
 	ErrStreamNotBound = errors.New("the topic is not bound to the stream that stores it")
 	// ErrNoConsumer means that a queue's binding names no consumer to read from.
 	ErrNoConsumer = errors.New("the binding has no consumer")
+	// ErrUnsafeConsumer means that a destination is bound to a consumer that a restart of NATS can make skip messages.
+	ErrUnsafeConsumer = errors.New("the consumer is replicated and not in memory")
 )
 
 // BoundStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the
@@ -69,11 +71,31 @@ func BindingError(binding *router.Binding, err error) error {
 // BoundStreamAndSubject returns the stream and subject in which a SEND to a bound destination is stored.
 func (c *Client) BoundStreamAndSubject(route router.Route) (*Stream, string, error) {
 	st, err := c.BoundStream(route.Binding)
+	if err == nil && route.Binding.Consumer != "" && c.cfg.Broker.IsExternal() {
+		_, err = c.safeBindings.Get(route.Binding.Destination, func() (bool, error) { return true, c.checkSafeToSend(route.Binding) })
+		if errors.Is(err, jetstream.ErrConsumerNotFound) {
+			err = nil // The stream can store the message without it. The next SEND checks again.
+		}
+	}
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
 	subject, err := c.boundSubjects.Get(route.Binding.Destination, func() (string, error) { return c.findSingleSubject(route) })
 	return st, subject, err
+}
+
+func (c *Client) checkSafeToSend(binding *router.Binding) error {
+	info, err := c.ConsumerInfo(binding.Stream, binding.Consumer)
+	if err == nil && c.IsUnsafeConsumer(info) {
+		return BindingError(binding, ErrUnsafeConsumer)
+	}
+	return err
+}
+
+// IsUnsafeConsumer reports whether a restarted server can take a bound consumer's unacked messages for acked (see
+// TestServerLosesUnackedMessages). natstomp cannot find those, because native clients may have acked them.
+func (c *Client) IsUnsafeConsumer(info *jetstream.ConsumerInfo) bool {
+	return c.cfg.Broker.IsExternal() && info.Cluster != nil && len(info.Cluster.Replicas) > 0 && !info.Config.MemoryStorage
 }
 
 // findSingleSubject chooses the subject for SENDs to a binding that names no subject. It looks first at the bound
@@ -159,6 +181,9 @@ func (c *Client) BoundConsumer(binding *router.Binding) (*Consumer, *jetstream.C
 	cfg := consumer.CachedInfo().Config
 	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
 		return nil, nil, fmt.Errorf("binding for %s: %w", binding.Destination, ErrUnsupportedConsumer)
+	}
+	if !binding.Drain && c.IsUnsafeConsumer(consumer.CachedInfo()) {
+		return nil, nil, BindingError(binding, ErrUnsafeConsumer)
 	}
 	return st.NewConsumer(binding.Consumer, cfg, ErrBindingNotFound), consumer.CachedInfo(), nil
 }

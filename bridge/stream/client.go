@@ -51,6 +51,8 @@ type Client struct {
 	Dispatch *dispatch.Node
 	// Gate holds back changes to the stored messages while a backup reads their state.
 	Gate Gate
+	// Acks holds the recent acks of durable subscriptions on external NATS.
+	Acks AckLog
 
 	// connGenerationAtStartup is the value of the control connection's reconnect counter when
 	// TrustDeliveryCountsUntilReconnect was called at startup. JetStream's delivery counts are trusted until the next
@@ -67,6 +69,7 @@ type Client struct {
 	boundStreams    Cache[*Stream] // the streams of destinations.bindings, by name
 	boundSubjects   Cache[string]  // by destination, the subject that findSingleSubject chose for SENDs
 	checkedBindings Cache[bool]    // the destinations whose bindings have passed CheckBoundSubjects
+	safeBindings    Cache[bool]    // the destinations whose bindings have passed checkSafeToSend
 
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator

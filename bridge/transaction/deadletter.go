@@ -58,7 +58,7 @@ const (
 
 // String returns the value of the x-dead-letter-reason header.
 func (r DeadLetterReason) String() string {
-	return [NumReasons]string{"nack", message.RejectedReason, "timeout", "returned", message.ExpiredReason, message.StoreFullReason}[r]
+	return [NumReasons]string{"nack", message.RejectedReason, "timeout", message.ReturnedReason, message.ExpiredReason, message.StoreFullReason}[r]
 }
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.

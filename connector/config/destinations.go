@@ -82,6 +82,10 @@ type Binding struct {
 	// Consumer is the name of an existing JetStream consumer of the binding's stream. All STOMP subscribers of the
 	// destination share the messages of this JetStream consumer.
 	Consumer string `yaml:"consumer"`
+	// Drain lets clients subscribe although the consumer is replicated on external NATS and not in memory. A restart
+	// of a NATS server can make such a consumer lose unacknowledged messages, so natstomp otherwise refuses it. SENDs
+	// stay refused. Default false.
+	Drain bool `yaml:"drain"`
 }
 
 // Exchange configures an exchange, which forwards messages to other destinations based on their routing key.

@@ -231,6 +231,10 @@ var clientErrorsByCause = []struct {
 	{stream.ErrUnsupportedConsumer, &Error{
 		Text: "the destination must be bound to a pull consumer with explicit acks (see destinations.bindings)",
 	}},
+	{stream.ErrUnsafeConsumer, &Error{
+		Text: "the destination is bound to a replicated NATS consumer that can lose messages when a server restarts; " +
+			"recreate it with memory storage, or set drain in its binding to consume what is left (see destinations.bindings)",
+	}},
 	{queue.ErrNotDispatchable, &Error{
 		Text: "selectors, priorities and exclusive consumers are not available; the queue is bound to a NATS consumer with max_deliver (see destinations.bindings)",
 	}},

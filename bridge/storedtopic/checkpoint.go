@@ -1,0 +1,115 @@
+package storedtopic
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"fmt"
+	"hash/fnv"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// A restarted server of an external NATS cluster can lose a consumer's deliveries (see TestServerLosesUnackedMessages).
+// If it then becomes the consumer's leader, it takes those messages for acked. natstomp sees only the election.
+//
+// The nodes therefore share a checkpoint for each durable subscription. It follows the ack floor while the leader stays
+// the same. After an election, the trimmer deletes nothing above the checkpoint until the messages there have been
+// compared with the acks that the nodes have sent (skipped.go).
+//
+// Resetting the consumer after each election would be simpler. But it would repeat acked messages, and apply their
+// COMMITs twice, at every restart of a server.
+
+const (
+	// checkpointKeyPrefix and the name of a stream form the key of its checkpoints; see cluster.Locker.Load.
+	checkpointKeyPrefix = "checkpoints."
+	// A consumer gets its first leader within firstElectionDuration, and its first checkpoint within maxUncheckedAge.
+	firstElectionDuration, maxUncheckedAge = 500 * time.Millisecond, time.Minute
+)
+
+// checkpoint is what is known about a consumer. It is stored with encoding/gob.
+type checkpoint struct {
+	// Floor is a sequence up to which NATS has skipped no message.
+	Floor uint64
+	// ElectedAt is when the leader that was last checked was elected, in Unix nanoseconds.
+	ElectedAt int64
+	// DoubtUntil, if not 0, is the last message that was unacked at that check. Floor stays until all of these are acked.
+	DoubtUntil uint64
+}
+
+// checkpoints holds the checkpoints of a stream by the result of checkpointID. The IDs are short, because all
+// checkpoints must fit into the bucket of the locks.
+type checkpoints map[uint64]checkpoint
+
+func checkpointID(info *jetstream.ConsumerInfo) uint64 {
+	h := fnv.New64a()
+	_, _ = fmt.Fprint(h, info.Name, " ", info.Created.UnixNano()) // A hash does not fail.
+	return h.Sum64()
+}
+
+func electedAtNanos(info *jetstream.ConsumerInfo) int64 {
+	if electedAt := stream.ElectedAt(info); !electedAt.IsZero() {
+		return electedAt.UnixNano()
+	}
+	return 0
+}
+
+// isTrusted reports whether the ack floor in info can be believed.
+func (c checkpoint) isTrusted(info *jetstream.ConsumerInfo) bool {
+	return c.ElectedAt == electedAtNanos(info) && c.DoubtUntil == 0
+}
+
+// needsCheckpoints reports whether the consumers of a stream are replicated on external NATS, or are about to be.
+func (c *Config) needsCheckpoints(info *jetstream.StreamInfo) bool {
+	return c.Broker.IsExternal() && max(info.Config.Replicas, c.Broker.Replicas()) > 1
+}
+
+func (c *Config) loadCheckpoints(ctx context.Context, streamName string) (saved checkpoints, revision uint64, _ error) {
+	value, revision, err := c.Locker.Load(ctx, checkpointKeyPrefix+streamName)
+	if len(value) > 0 {
+		err = gob.NewDecoder(bytes.NewReader(value)).Decode(&saved)
+	}
+	return saved, revision, err
+}
+
+func (c *Config) saveCheckpoints(ctx context.Context, streamName string, updated checkpoints, revision uint64) error {
+	var value bytes.Buffer
+	if err := gob.NewEncoder(&value).Encode(updated); err != nil {
+		return err
+	}
+	return c.Locker.Save(ctx, checkpointKeyPrefix+streamName, value.Bytes(), revision)
+}
+
+// of returns the checkpoint of a consumer of the stream st. A consumer without one is believed, because its
+// acks are unknown. The exception is a new consumer that has had a second election already.
+func (saved checkpoints) of(st *jetstream.StreamInfo, info *jetstream.ConsumerInfo) checkpoint {
+	if point, ok := saved[checkpointID(info)]; ok {
+		return point
+	}
+	isNew := info.TimeStamp.Sub(info.Created) < maxUncheckedAge
+	if isNew && stream.ElectedAt(info).Sub(info.Created) > firstElectionDuration {
+		restoredSeq, _ := strconv.ParseUint(st.Config.Metadata[stream.RestoredMetadataKey], 10, 64) // A missing entry gives 0.
+		return checkpoint{Floor: max(restoredSeq, max(info.Config.OptStartSeq, 1)-1)}
+	}
+	return checkpoint{Floor: stream.AckFloor(info), ElectedAt: electedAtNanos(info)}
+}
+
+// limitToCheckpoints lowers the floors of the subscriptions whose leader has not been checked.
+func (r *trimRound) limitToCheckpoints() error {
+	if !r.cfg.needsCheckpoints(r.info) {
+		return nil
+	}
+	saved, _, err := r.cfg.loadCheckpoints(r.ctx, r.stream.name)
+	for i := range r.subs {
+		s := &r.subs[i]
+		if point := saved.of(r.info, s.info); isDurableConsumer(s.info.Name) && !point.isTrusted(s.info) {
+			s.floor = min(s.floor, point.Floor)
+			s.isInDoubt = true
+		}
+	}
+	return err
+}

@@ -1,0 +1,301 @@
+package storedtopic
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// This file advances the checkpoints (see checkpoint.go). After an election, it lists the delivered messages above the
+// checkpoint that no node has acked. The new leader must be waiting for all of them. If it is not, they are sent to the
+// subscription again as new messages. The acks of a node that has stopped are unknown, so these can be duplicates.
+
+const (
+	// acksSubject is the subject on which the nodes answer an ackQuery with the sequences that they have acked.
+	acksSubject = "_natstomp.acks"
+	// maxQueriedSeqs limits the sequences in one ackQuery.
+	maxQueriedSeqs = 10_000
+	// A query is repeated, because a node may be reconnecting after the failure that has caused the election.
+	ackQueryCount, ackQueryTimeout = 3, time.Second
+	// minLeaderAge is when a new leader has counted its unacked messages.
+	minLeaderAge = time.Second
+)
+
+// ackQuery asks which of a consumer's messages a node has acked. Nodes exchange it as JSON.
+type ackQuery struct {
+	Key  stream.ConsumerKey
+	Seqs []uint64
+}
+
+// SkippedMessage is a message that NATS would never deliver to a subscription again, although it was not acked.
+type SkippedMessage struct {
+	Message *nats.Msg
+	// Info names the message and the subscription's consumer.
+	Info message.DeliveryInfo
+	// Topic is where the message can be sent again, or the zero value; see Recipient.
+	Topic router.Route
+	// Source and Owner are as for a DeadLetterFunc.
+	Source router.Route
+	Owner  string
+}
+
+// answerAckQuery handles a message on acksSubject.
+func (m *Manager) answerAckQuery(request *nats.Msg) {
+	var query ackQuery
+	if json.Unmarshal(request.Data, &query) != nil {
+		return
+	}
+	acked := slices.DeleteFunc(query.Seqs, func(seq uint64) bool { return !m.cfg.Streams.Acks.Has(query.Key, seq) })
+	if response, err := json.Marshal(acked); err == nil && len(acked) > 0 {
+		_ = m.cfg.Broker.ControlConn.Publish(request.Reply, response) // The query is repeated.
+	}
+}
+
+// watchCheckpoints advances the checkpoints after each Config.CheckInterval, until the node stops.
+func (m *Manager) watchCheckpoints() {
+	var lastErrorLogAt time.Time
+	for range stream.Ticks(m.cfg.Streams.Lifetime(), m.cfg.CheckInterval) {
+		ctx, cancel := m.cfg.Streams.WithTimeout(broker.ListTimeout)
+		err := m.advanceCheckpoints(ctx)
+		cancel()
+		if err != nil && m.cfg.Streams.Lifetime().Err() == nil && !stream.IsUnavailable(err) && time.Since(lastErrorLogAt) > errorLogInterval {
+			lastErrorLogAt = time.Now()
+			m.cfg.Logger.Warn("failed to check durable subscriptions for skipped messages; retrying", "err", err)
+		}
+	}
+}
+
+// SaveCheckpoints must be called before the node stops, because its acks are unknown afterwards. A failure risks only
+// duplicates.
+func (m *Manager) SaveCheckpoints(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, ackQueryTimeout)
+	defer cancel()
+	if m.cfg.Broker.IsExternal() {
+		_ = m.advanceCheckpoints(ctx)
+	}
+}
+
+// advanceCheckpoints checks the durable subscriptions for skipped messages, and records the result for all nodes.
+func (m *Manager) advanceCheckpoints(ctx context.Context) (err error) {
+	if m.cfg.Broker.CheckReady() != nil || m.cfg.Broker.CheckDataFormat("") != nil {
+		return nil
+	}
+	logged := m.cfg.Streams.Acks.Consumers() // A consumer that is created later may be missing from the lists below.
+	floors := make(map[stream.ConsumerKey]uint64)
+	for _, name := range m.streamNames {
+		if streamErr := m.advanceStream(ctx, name, floors); streamErr != nil {
+			err = errors.Join(err, streamErr)
+			logged = slices.DeleteFunc(logged, func(key stream.ConsumerKey) bool { return key.Stream == name })
+		}
+	}
+	for _, key := range logged {
+		floor, exists := floors[key]
+		if !exists {
+			floor = math.MaxUint64
+		}
+		m.cfg.Streams.Acks.Forget(key, floor)
+	}
+	return err
+}
+
+// advanceStream advances the checkpoints of one stream. It adds their previous floors to floors, because another node
+// may still be checking from there.
+func (m *Manager) advanceStream(ctx context.Context, name string, floors map[stream.ConsumerKey]uint64) error {
+	s, err := m.cfg.Broker.JS.Stream(ctx, name)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	if err != nil || !m.cfg.needsCheckpoints(s.CachedInfo()) || s.CachedInfo().State.Consumers == 0 {
+		return err
+	}
+	saved, revision, err := m.cfg.loadCheckpoints(ctx, name)
+	if err != nil {
+		return err
+	}
+	infos, err := m.cfg.listConsumers(ctx, s, isDurableConsumer)
+	if err != nil {
+		return err
+	}
+	points, errs := make([]checkpoint, len(infos)), make([]error, len(infos))
+	indexes := make([]int, len(infos))
+	for i, info := range infos {
+		indexes[i] = i
+		points[i] = saved.of(s.CachedInfo(), info)
+		floors[stream.ConsumerKey{Stream: name, Consumer: info.Name}] = points[i].Floor
+	}
+	stream.InParallel(indexes, func(i int) { points[i], errs[i] = m.advance(ctx, points[i], infos[i]) })
+	updated := make(checkpoints, len(infos))
+	for i, info := range infos {
+		updated[checkpointID(info)] = points[i]
+	}
+	if !maps.Equal(saved, updated) {
+		errs = append(errs, m.cfg.saveCheckpoints(ctx, name, updated, revision))
+	}
+	return errors.Join(errs...)
+}
+
+// advance returns the checkpoint that follows old. After an error, that is old itself.
+func (m *Manager) advance(ctx context.Context, old checkpoint, info *jetstream.ConsumerInfo) (checkpoint, error) {
+	floor, lastSeq := stream.AckFloor(info), info.Delivered.Stream
+	next := checkpoint{Floor: max(old.Floor, floor), ElectedAt: electedAtNanos(info)}
+	switch isSameLeader := old.ElectedAt == next.ElectedAt; {
+	case old.isTrusted(info):
+		return next, nil
+	case isSameLeader && floor < old.DoubtUntil, info.TimeStamp.Sub(stream.ElectedAt(info)) < minLeaderAge:
+		return old, nil
+	case isSameLeader:
+		lastSeq = old.DoubtUntil
+	}
+	// The count can hide a skipped message, because it can include acked ones. The floor will reveal it then.
+	isAwaited := func(seqs []uint64) bool { return len(seqs) == 0 || len(seqs) <= info.NumAckPending && seqs[0] > floor }
+	unacked, err := m.findUnacked(ctx, info, old.Floor, lastSeq, isAwaited)
+	switch {
+	case err != nil:
+		return old, err
+	case !isAwaited(unacked):
+		if err := m.resendSkipped(ctx, DurableKey{info.Stream, info.Name}, unacked); err != nil {
+			return old, err
+		}
+		next.Floor = max(next.Floor, lastSeq)
+	case len(unacked) > 0:
+		next.Floor = unacked[0] - 1
+		next.DoubtUntil = unacked[len(unacked)-1]
+	}
+	return next, nil
+}
+
+// findUnacked returns the sorted sequences of a consumer's messages after floor and up to lastSeq that no node has
+// acked. It stops waiting for the other nodes when isEnough returns true.
+func (m *Manager) findUnacked(ctx context.Context, info *jetstream.ConsumerInfo, floor, lastSeq uint64,
+	isEnough func([]uint64) bool,
+) (seqs []uint64, _ error) {
+	firstSeq, err := m.firstSeqAfter(ctx, info, floor)
+	if err != nil {
+		return nil, err
+	}
+	key := stream.ConsumerKey{Stream: info.Stream, Consumer: info.Name}
+	d, _ := m.cfg.durableOf(info)
+	err = stream.Scan(ctx, m.cfg.Broker, info.Stream, d.filters, firstSeq, lastSeq, math.MaxInt, func(msg *nats.Msg, seq uint64) {
+		if !m.cfg.Streams.Acks.Has(key, seq) && !message.IsForOtherConsumer(msg.Header, info.Name) {
+			seqs = append(seqs, seq)
+		}
+	})
+	for i := 0; i < ackQueryCount && err == nil && !isEnough(seqs); i++ {
+		seqs, err = m.removeAcked(ctx, key, seqs, isEnough)
+	}
+	return seqs, err
+}
+
+// firstSeqAfter returns the sequence after floor, or the one from which a consumer has delivered all its messages if
+// that is higher. A replicated consumer reports the floor 0 until its first ack.
+func (m *Manager) firstSeqAfter(ctx context.Context, info *jetstream.ConsumerInfo, floor uint64) (uint64, error) {
+	cfg := &info.Config
+	floor = DurableAckFloor(floor, cfg.Metadata)
+	if cfg.DeliverPolicy == jetstream.DeliverLastPolicy || cfg.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy {
+		floor = max(floor, replayEnd(cfg.Metadata))
+	}
+	if cfg.OptStartTime == nil {
+		return floor + 1, nil
+	}
+	first, err := m.cfg.Broker.GetFromLeader(ctx, info.Stream, map[string]any{"start_time": cfg.OptStartTime, "next_by_subj": ">"})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return math.MaxUint64, nil
+	}
+	return max(floor+1, first.Sequence), err
+}
+
+// removeAcked asks all nodes once, and returns the sequences that none of them has acked.
+func (m *Manager) removeAcked(ctx context.Context, key stream.ConsumerKey, seqs []uint64, isEnough func([]uint64) bool) ([]uint64, error) {
+	nc := m.cfg.Broker.ControlConn
+	inbox, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	for chunk := range slices.Chunk(seqs, maxQueriedSeqs) {
+		query, _ := json.Marshal(ackQuery{key, chunk}) // Encoding strings and numbers cannot fail.
+		if err := nc.PublishRequest(acksSubject, inbox.Subject, query); err != nil {
+			return nil, err
+		}
+	}
+	for !isEnough(seqs) {
+		waitCtx, cancel := context.WithTimeout(ctx, ackQueryTimeout)
+		response, err := inbox.NextMsgWithContext(waitCtx)
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+		var acked []uint64
+		if err == nil {
+			err = json.Unmarshal(response.Data, &acked)
+		}
+		if err != nil {
+			return nil, err
+		}
+		seqs = slices.DeleteFunc(seqs, func(seq uint64) bool {
+			_, isAcked := slices.BinarySearch(acked, seq)
+			return isAcked
+		})
+	}
+	return seqs, ctx.Err()
+}
+
+// resendSkipped passes a subscription's messages to Config.Resend. It then acks them, because NATS may still be waiting
+// for some of them.
+func (m *Manager) resendSkipped(ctx context.Context, key DurableKey, seqs []uint64) error {
+	d, err := m.fetchDurableState(ctx, key)
+	if err != nil {
+		return err
+	}
+	matches, err := m.cfg.newMatcher(&d)
+	if err != nil {
+		return err
+	}
+	recipient, err := m.FindRecipient(key)
+	if err != nil {
+		return err
+	}
+	m.cfg.Logger.Warn("NATS may have skipped unacknowledged messages after an election; sending them again",
+		"subscription", d.ID(), "name", d.Name, "messages", len(seqs))
+	for _, seq := range seqs {
+		stored, err := m.cfg.Broker.GetFromLeader(ctx, key.Stream, map[string]any{"seq": seq})
+		if errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue // The message has expired.
+		}
+		if err != nil {
+			return err
+		}
+		skipped := SkippedMessage{
+			Message: &nats.Msg{Subject: stored.Subject, Header: stored.Header, Data: stored.Data},
+			Info:    message.DeliveryInfo{Stream: key.Stream, Consumer: key.Consumer, Sequence: seq, StoredAt: stored.Time},
+			Source:  d.source(),
+			Owner:   d.info.Config.Metadata[share.OwnerMetadataKey],
+		}
+		if topic, ok := recipient.Route(skipped.Message); ok {
+			skipped.Topic = topic
+		}
+		if matches(skipped.Message, seq) {
+			err = m.cfg.Resend(skipped)
+		}
+		if err == nil {
+			err = m.cfg.Streams.Ack(stream.Delivery{Reply: ackSubjectOf(d.info, seq), Sequence: seq})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

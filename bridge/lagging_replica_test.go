@@ -36,6 +36,16 @@ func newNodeOnLaggingReplica(t *testing.T) (node *bridgetest.Node, catchUp func(
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, n := range []*bridgetest.Node{node, leader} { // The simulated replicas cannot be updated later.
+		info, err := n.Streams.StreamInfo(t.Context(), streamName)
+		if err == nil {
+			n.StoredTopics.Hold(&info.Config)
+			_, err = n.JS.UpdateStream(t.Context(), info.Config)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, api := range []string{"INFO", "MSG.GET"} {
 		subject := "$JS.API.STREAM." + api + "." + streamName
 		_, err := node.Conn.Subscribe("leader."+api, func(m *nats.Msg) {

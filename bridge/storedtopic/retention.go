@@ -119,7 +119,9 @@ func (s *topicStream) watchRetention() {
 		if s.lastInfo.Load() == nil && !s.cfg.Broker.IsShared() {
 			continue // The stream is not in use.
 		}
-		isUnneeded, err := s.checkRetention(time.Since(neededAt) > releaseDelay)
+		ctx, cancel := s.cfg.Streams.WithTimeout(stream.APITimeout)
+		isUnneeded, err := s.checkRetention(ctx, time.Since(neededAt) > releaseDelay)
+		cancel()
 		if !isUnneeded {
 			neededAt = time.Now()
 		}
@@ -129,12 +131,11 @@ func (s *topicStream) watchRetention() {
 	}
 }
 
-// checkRetention is one poll of watchRetention. It reports whether the log was held without need.
-func (s *topicStream) checkRetention(mayRelease bool) (isUnneeded bool, _ error) {
-	ctx, cancel := s.cfg.Streams.WithTimeout(stream.APITimeout)
-	defer cancel()
+// checkRetention reads the stream's state, and holds or releases a log. It reports whether the log was held without
+// need.
+func (s *topicStream) checkRetention(ctx context.Context, mayRelease bool) (isUnneeded bool, _ error) {
 	info, err := s.currentInfo(ctx)
-	if err != nil || !IsOwnStream(&info.Config) || info.State.Consumers == 0 && !isHeld(&info.Config) {
+	if err != nil || !s.isLog() || !IsOwnStream(&info.Config) || info.State.Consumers == 0 && !isHeld(&info.Config) {
 		return false, err
 	}
 	switch hasDurables, err := s.hasDurables(ctx); {

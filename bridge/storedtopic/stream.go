@@ -151,7 +151,12 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		if err := s.cfg.Streams.Retry(st.EnsureExists); err != nil {
 			return st, err
 		}
-		s.refreshInfo()
+		if err := s.cfg.Streams.Retry(func(ctx context.Context) error {
+			_, err := s.checkRetention(ctx, false)
+			return err
+		}); err != nil {
+			return st, err
+		}
 		if err := s.cfg.Broker.RecordStream(s.name); err != nil {
 			s.cfg.Logger.Warn("failed to record a stream; its loss in a crash would not be noticed", "stream", s.name, "err", err)
 		}

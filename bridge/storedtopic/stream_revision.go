@@ -59,13 +59,6 @@ func (s *topicStream) currentInfo(ctx context.Context) (*jetstream.StreamInfo, e
 	return info, s.checkRevision(info)
 }
 
-// refreshInfo updates lastInfo if NATS responds. It is polled too, so a failure only delays that.
-func (s *topicStream) refreshInfo() {
-	ctx, cancel := s.cfg.Streams.WithTimeout(stream.APITimeout)
-	defer cancel()
-	_, _ = s.currentInfo(ctx)
-}
-
 func (s *topicStream) checkRevision(info *jetstream.StreamInfo) error {
 	if !s.cfg.Broker.IsShared() {
 		return nil

@@ -167,7 +167,9 @@ func (m *Manager) RefreshIndex() {
 		}
 	}
 	if m.storeStream.lastInfo.Load() != nil {
-		m.storeStream.refreshInfo() // Another node may have changed its retention.
+		ctx, cancel := m.cfg.Streams.WithTimeout(stream.APITimeout)
+		defer cancel()
+		_, _ = m.storeStream.currentInfo(ctx) // Another node may have held it. After a failure, a poll finds that out.
 	}
 	if err != nil {
 		m.cfg.Logger.Debug("failed to refresh the list of stored topics", "err", err)

@@ -52,7 +52,11 @@ func (r *trimRound) deleteOldest() error {
 		return err
 	}
 	reserve := reserveBytes(r.info)
-	target := max(min(reserve, (r.info.Config.MaxBytes-totalBytes(holders))/2), reserve/10) + r.wantedBytes
+	unheldBytes := r.info.Config.MaxBytes - totalBytes(holders)
+	target := max(min(reserve+r.wantedBytes, unheldBytes/2), reserve/10)
+	if r.wantedBytes <= unheldBytes {
+		target = max(target, r.wantedBytes)
+	}
 	if !r.isUrgent && !isBelowTarget(freeBytes(r.info), target) {
 		return nil
 	}

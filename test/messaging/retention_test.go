@@ -176,6 +176,7 @@ func TestDefaultAgeKeepsBacklogs(t *testing.T) {
 			d.Fatalf("with a subscription: got %+v", cfg)
 		}
 		cfg.Metadata["natstomp_max_age"] = "20s"
+		cfg.Duplicates = 20 * time.Second
 		if _, err := d.js.UpdateStream(d.Context(), cfg); err != nil {
 			d.Fatal(err)
 		}

@@ -44,7 +44,7 @@ var conservationEvents = []string{
 	"refused with store.max_bytes", "ack held", "committed to a queue", "committed to a subscription", "ACK committed",
 	"NACK committed", "ABORT", "COMMIT refused", "closed in a transaction", "delivered after a delay",
 	"moved by an operator", "redriven", "deleted by an operator", "paused", "subscription purged",
-	"moved as a pin", "redriven to a subscription",
+	"moved as a pin", "redriven to a subscription", "consumed from a stored topic", "refused by a stored topic",
 }
 
 // TestConservation checks that the server deletes a receipted message only if someone has asked for that, and
@@ -73,6 +73,7 @@ type scenario struct {
 	log          rig.Log
 	server       *connector.Server
 	consumers    []*peer
+	logs         logLedger
 }
 
 func newScenario(t *testing.T, seed uint64) *scenario {
@@ -82,6 +83,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 			t: t, messages: map[string]*trackedMessage{}, counts: map[string]int{}, deliveries: make(chan delivery, 10_000),
 		},
 		seed: seed, rand: r, storeDir: natstest.StoreDir(t), arguments: map[string]queueOptions{},
+		logs:  logLedger{backlogs: map[address][]logEntry{}},
 		hosts: pick(r, []string{"/"}, []string{"prod"}, []string{"/", "/", "test"}, []string{"prod", "prod", "test"}),
 	}
 	for _, i := range r.Perm(len(queueNames))[:3+r.IntN(3)] {
@@ -116,8 +118,8 @@ func (s *scenario) run() {
 	steps := slices.Concat(
 		slices.Repeat([]func(){s.sendToQueue, s.work}, 5),
 		slices.Repeat([]func(){s.sendToTopic, s.joinQueue, s.leave, s.wait, s.transact, s.operate}, 3),
-		slices.Repeat([]func(){s.joinBacklog, s.createQueue}, 2),
-		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog, s.passBesidePin},
+		slices.Repeat([]func(){s.joinBacklog, s.createQueue, s.sendToLog}, 2),
+		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog, s.passBesidePin, s.joinLog},
 	)
 	isMissing := func(event string) bool { return s.counts[event] == 0 }
 	for round := 0; round < minRounds || s.seed%100 == 1 && slices.ContainsFunc(conservationEvents, isMissing); round++ {
@@ -140,6 +142,9 @@ func (s *scenario) run() {
 	s.awaitMoves()
 	s.resumeAll()
 	s.consumeAll()
+	for key := range s.logs.backlogs {
+		s.consumeLog(key)
+	}
 	s.t.Log(s.counts)
 }
 
@@ -209,6 +214,7 @@ func (s *scenario) restart() {
 		s.js.Conn().Close()
 	}
 	s.stop()
+	s.noteLogAge()
 	time.Sleep(time.Millisecond + sometimes(s.rand, 40, time.Second, 10*time.Second, 8*24*time.Hour))
 	s.startedAt = time.Now()
 	for attempt := 0; s.server == nil; attempt++ {

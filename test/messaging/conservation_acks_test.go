@@ -126,6 +126,9 @@ func (s *scenario) countInBackup(queue address) int {
 	var manifest struct{ Summary adminapi.BackupSummary }
 	s.must(json.NewDecoder(file).Decode(&manifest))
 	count := int(manifest.Summary.Messages) - len(s.topics.stays)
+	if store, err := s.js.Stream(s.t.Context(), "STORE"); err == nil {
+		count -= int(store.CachedInfo().State.Msgs)
+	}
 	for other, q := range s.queues {
 		if other != queue {
 			count -= len(q.stays)

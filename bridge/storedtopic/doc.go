@@ -16,7 +16,9 @@
 //     owner (durable_consumer.go). requeue.go requeues their unacked messages at startup.
 //   - What operators do with them: durable_admin.go, durable_list.go and durable_purge.go. durable_loss.go reports
 //     the messages that they lose to retention and expiry.
-//   - Deleting acked and expired messages, and reporting a full store: trim.go and the other trim files.
+//   - Deleting the messages that no subscription needs: trim.go and the other trim files. retention.go hands that job
+//     from JetStream to the trimmer for STORE and TOPICS, and room.go admits SENDs to a nearly full stream.
+//   - Finding the messages that a restarted external NATS server has skipped: checkpoint.go and skipped.go.
 //
 // This package is not a supported API and may change in any release.
 package storedtopic

@@ -20,11 +20,9 @@ x-token: &token ${NATSTOMP_NATS_TOKEN:-insecure-example-token}
 services:
   nats-1: &nats
     image: nats:2.15.3-alpine
-    entrypoint: ["sh", "/etc/nats/start-nats.sh"]
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-1", "--auth", *token]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
-      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-1:/data
     ports: ["127.0.0.1:4222:4222"]
     restart: unless-stopped
@@ -33,7 +31,6 @@ services:
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-2", "--auth", *token]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
-      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-2:/data
     ports: []
   nats-3:
@@ -41,7 +38,6 @@ services:
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-3", "--auth", *token]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
-      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-3:/data
     ports: []
 

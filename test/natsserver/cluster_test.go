@@ -33,7 +33,7 @@ func TestServerLosesUnackedMessages(t *testing.T) {
 	t.Run("file", func(t *testing.T) {
 		t.Parallel()
 		expectDefect(t, losesUnackedMessage(t, false), notFixed, "nodestore.DiscardConsumerStates can be removed. "+
-			"The consumers in memory and the workaround in the guide must stay for older external servers")
+			"The consumers in memory and the checkpoints of package storedtopic must stay for older external servers")
 	})
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()

@@ -1,6 +1,5 @@
 # Deploys two natstomp nodes that use an existing NATS cluster. See docs/guides/external-nats.md. Set the addresses of
 # your NATS servers in natstomp.yaml, and name the image that you built from the Dockerfile in deployment.yaml.
-# For durable subscriptions, give the NATS pods an init container that applies the guide's workaround.
 #
 #   kubectl apply -k deploy/external-nats/kubernetes
 apiVersion: kustomize.config.k8s.io/v1beta1

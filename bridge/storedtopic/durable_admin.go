@@ -139,6 +139,9 @@ func (m *Manager) PurgeDurable(ctx context.Context, s *Durable, lastSeq uint64, 
 		return PurgeResult{}, err
 	}
 	result, err := purgeConsumer(m.cfg.Broker, m.cfg.Streams, s.Stream, s.Consumer, lastSeq, timeLimit)
+	if result.Count > 0 {
+		err = errors.Join(err, m.cfg.Broker.SaveAcks(context.WithoutCancel(ctx), s.Stream, s.Consumer))
+	}
 	return result, errors.Join(consumerError("purging", s.DurableKey, err), flush(0))
 }
 

@@ -84,7 +84,7 @@ func (s *scenario) consumeLog(key address) {
 	received := make(map[string]bool)
 	for _, entry := range s.logs.backlogs[key] {
 		for !entry.mayBeGone && !received[entry.id] {
-			f, err := c.Conn.Read(time.Minute)
+			f, err := c.Read(time.Minute)
 			if err != nil || f.Command != "MESSAGE" {
 				s.failf(entry.id, "was lost from the subscription %s of /topic-store: got %s (%v)", key, f, err)
 			}

@@ -5,8 +5,9 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 var placeholder = regexp.MustCompile(`\$\{[^{}]*\}`)
@@ -18,6 +19,11 @@ func (t *translation) translateActiveMQ() {
 	t.translateConnectors()
 	t.translateRedelivery(t.broker.find("plugins", "redeliveryPlugin"))
 	deadLetterQueues := t.translatePolicyEntries()
+	for _, n := range t.broker.search("pendingMessageLimitStrategy") {
+		n.parent.take("topic")
+		t.reportSetting(skip(n), "natstomp does not drop the oldest messages of a slow topic subscriber, who therefore gets the whole "+
+			"backlog before the latest message. To skip old messages, send them with an expires header.")
+	}
 	if t.broker.take("populateJMSXUserID") == "true" {
 		t.config["headers.jmsx_user_id"] = true
 	}
@@ -88,28 +94,6 @@ func (t *translation) translateConnectors() {
 	}
 }
 
-// translateRedelivery translates the default policy of the plugin that makes ActiveMQ redeliver a message after a NACK.
-func (t *translation) translateRedelivery(plugin *node) {
-	n := plugin.find("redeliveryPolicyMap", "redeliveryPolicyMap", "defaultEntry", "redeliveryPolicy")
-	redeliveries, err := strconv.Atoi(cmp.Or(n.peek("maximumRedeliveries"), "6"))
-	if n == nil || err != nil {
-		return
-	}
-	n.take("maximumRedeliveries") // ActiveMQ's -1 becomes max_deliveries 0. Both mean no limit.
-	delay := cmp.Or(n.take("initialRedeliveryDelay"), "1000") + "ms"
-	maxDelay := delay
-	if n.take("useExponentialBackOff") == "true" {
-		maxDelay = "24h"
-		if limit := n.take("maximumRedeliveryDelay"); limit != "" && limit != "-1" {
-			maxDelay = limit + "ms"
-		}
-	}
-	t.set(n, object{
-		"queues.requeue_on_nack": true, "queues.max_deliveries": redeliveries + 1,
-		"queues.redelivery_delay": delay, "queues.redelivery_delay_max": maxDelay,
-	})
-}
-
 // translatePolicyEntries translates the settings of queues, and returns the names of the dead-letter queues.
 func (t *translation) translatePolicyEntries() []string {
 	type entry struct {
@@ -138,7 +122,12 @@ func (t *translation) translatePolicyEntries() []string {
 		entries = append(entries, entry{n, ">", ">"})
 	}
 	deadLetterQueues, hasTarget := []string{"ActiveMQ.DLQ"}, map[*node]bool{}
+	var patterns []string // of the entries so far
 	for _, e := range entries {
+		if !slices.Contains(patterns, e.pattern) && resolve.HidingPatterns(e.pattern, patterns) != nil {
+			t.reportSetting(e.node, "This is left out for "+e.pattern+", because more specific entries match all its queues.")
+			continue
+		}
 		item := object{}
 		if e.take("prioritizedMessages") == "true" {
 			item["max_priority"] = 9
@@ -150,7 +139,11 @@ func (t *translation) translatePolicyEntries() []string {
 		if target != "" && !strings.Contains(target, "${") {
 			item["dead_letter_queue"] = target
 		}
-		if t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) && item["dead_letter_queue"] != nil {
+		if !t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) {
+			continue
+		}
+		patterns = append(patterns, e.pattern)
+		if item["dead_letter_queue"] != nil {
 			deadLetterQueues, hasTarget[e.node] = append(deadLetterQueues, target), true
 		}
 	}
@@ -160,13 +153,31 @@ func (t *translation) translatePolicyEntries() []string {
 			t.config["queues.dead_letter_queue"] = ""
 			t.reportSetting(skip(n), "This strategy is not translated, so dead letters go to dlq.<name> instead of ActiveMQ.DLQ. That "+
 				"applies to every destination without a dead_letter_queue in queues.settings. Update the consumers and their permissions.")
+			t.reportIndividualStrategy(n.find("individualDeadLetterStrategy"))
 		}
 	}
 	return deadLetterQueues
 }
 
+// reportIndividualStrategy says what becomes of the queues of an untranslated individualDeadLetterStrategy, or nil.
+func (t *translation) reportIndividualStrategy(n *node) {
+	if n == nil {
+		return
+	}
+	t.reportSetting(n, "The dead-letter queues with this strategy's prefix stay empty. Subscribe to each dlq.<name>, without a wildcard. "+
+		"To keep the old name of one, give its source a dead_letter_queue in queues.settings.")
+	if n.peek("processNonPersistent") == "true" {
+		t.reportSetting(n, "Without a dead_letter_queue in queues.settings, an expired message is deleted unless it has persistent:true.")
+	}
+}
+
 // deadLetterQueueOf returns the one queue to which a policyEntry moves the dead letters of a pattern, or "".
 func deadLetterQueueOf(entry *node, pattern string) string {
+	shared := entry.find("deadLetterStrategy", "sharedDeadLetterStrategy")
+	if shared.peek("processNonPersistent") == "true" && shared.find("deadLetterQueue") == nil {
+		shared.take("processNonPersistent")
+		return "ActiveMQ.DLQ" // Only a queue with a target of its own dead-letters all its expired messages.
+	}
 	n := entry.find("deadLetterStrategy", "individualDeadLetterStrategy")
 	if n == nil || strings.ContainsAny(pattern+entry.peek("queue"), "*>") || n.peek("useQueueForQueueMessages") == "false" {
 		return entry.take("deadLetterStrategy", "sharedDeadLetterStrategy", "deadLetterQueue", "queue", "physicalName")

@@ -37,7 +37,8 @@ func (t *translation) translateActiveMQSecurity() {
 	}
 	unknown = slices.Concat(unknown, t.broker.all("property"), logins.all("property"), authorization.all("map", "authorizationMap", "property"))
 	for _, n := range t.broker.parent.all("import") {
-		if authorization == nil && path.Base(n.peek("resource")) != "jetty.xml" { // jetty.xml is the web console.
+		isWebConsole := slices.Contains([]string{"jetty.xml", "jetty-spring.xml"}, path.Base(n.peek("resource")))
+		if authorization == nil && !isWebConsole {
 			unknown = append(unknown, n)
 		}
 	}

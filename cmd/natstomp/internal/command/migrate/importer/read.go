@@ -226,10 +226,16 @@ func parseProperties(file *node, text string) {
 	}
 }
 
-// parseConf parses rabbitmq.conf, whose lines have the form "key = value # comment". A key can have escaped dots.
+// quotedConfLine matches a line of rabbitmq.conf up to the end of a value in single quotes.
+var quotedConfLine = regexp.MustCompile(`^[^#=]*=\s*'[^']*'`)
+
+// parseConf parses rabbitmq.conf, whose lines have the form "key = value # comment". A key can have escaped dots, and a
+// value in single quotes can contain "#".
 func parseConf(file *node, text string) {
 	for line := range strings.Lines(text) {
-		line, _, _ = strings.Cut(line, "#")
+		quoted := quotedConfLine.FindString(line)
+		rest, _, _ := strings.Cut(line[len(quoted):], "#")
+		line = quoted + rest
 		if key, value, ok := strings.Cut(line, "="); ok {
 			file.addChild(strings.ReplaceAll(strings.TrimSpace(key), `\.`, "."), strings.Trim(strings.TrimSpace(value), "'"))
 		} else if strings.TrimSpace(line) != "" {

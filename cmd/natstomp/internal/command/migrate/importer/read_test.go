@@ -76,3 +76,12 @@ func TestParseProperties(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestQuotedValueInConf(t *testing.T) {
+	t.Parallel()
+	file := &node{}
+	parseConf(file, "a = 'ab#cd' # it's quoted\n# b = 'x'\nc = d # e = 'f'\n")
+	if len(file.children) != 2 || file.peek("a") != "ab#cd" || file.peek("c") != "d" {
+		t.Errorf("got a=%q and c=%q in %d lines", file.peek("a"), file.peek("c"), len(file.children))
+	}
+}

@@ -104,18 +104,23 @@ func (s *Server) startStoreWatcher(ctx context.Context) {
 
 // Failed returns a channel that is closed when the node needs a restart. Either the embedded NATS server has stopped
 // storing messages, for example after a disk of a cluster node has run out of space, or a connection to NATS has closed
-// for good. An outage of an external NATS server is not a failure. After a failure, the Server closes its client
-// connections and refuses new ones, and [Server.Ready] returns the reason. It does not recover: call [Server.Shutdown],
-// and then exit or start a new Server. If Shutdown returns an error, exit at once: a node whose disk hangs can block
-// the queues that it leads until its process ends.
+// for good, or a node that had to wait for NATS has found a [DropError]. An outage of an external NATS server is not a
+// failure. After a failure, the Server closes its client connections and refuses new ones, and [Server.Ready] returns
+// the reason. It does not recover: call [Server.Shutdown], and then exit or start a new Server. If Shutdown returns an
+// error, exit at once: a node whose disk hangs can block the queues that it leads until its process ends.
 func (s *Server) Failed() <-chan struct{} { return s.failed }
 
 // watchForFailure closes s.failed if the node fails before ctx is done.
 func (s *Server) watchForFailure(ctx context.Context) {
 	if err := s.broker.AwaitFailure(ctx); err != nil {
 		s.log.Error("the node has failed and needs a restart", "err", err)
-		err = fmt.Errorf("%w: %w", broker.ErrNotReady, err)
-		s.failure.Store(&err)
+		s.fail(fmt.Errorf("%w: %w", broker.ErrNotReady, err))
+	}
+}
+
+// fail makes err the reason why the Server needs a restart, unless it has failed before.
+func (s *Server) fail(err error) {
+	if s.failure.CompareAndSwap(nil, &err) {
 		s.sessions.FailClients(err)
 		close(s.failed)
 	}

@@ -13,7 +13,7 @@ import (
 
 // uncomparedSetting matches the settings that may differ between the nodes of a cluster: names, addresses, paths, and
 // the resources and logs of a node. It also matches the passwords that a digest would expose to guessing.
-var uncomparedSetting = regexp.MustCompile(`(\.address|\.listen|_files?|_dir)$|^(log|tracing|memory_limit)$|` +
+var uncomparedSetting = regexp.MustCompile(`(\.address|\.listen|_files?|_dir)$|^(log|tracing|memory_limit|confirm_drop)$|` +
 	`^cluster\.(name|routes|advertise|token|allow_damaged_data)$|^(authz\.(policy|model)|nats\.embedded\.users)$|` +
 	`^auth\.(jwt\.jwks|ldap\.(url|bind_dn|bind_password))$`)
 

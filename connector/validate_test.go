@@ -64,6 +64,7 @@ func TestEveryKeyHasInvalidCase(t *testing.T) {
 	}
 	exemptPaths := []string{
 		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", "auth.ldap.group_base", // These keys accept any text.
+		"confirm_drop", // An outdated code must not stop a start.
 		// These keys accept any path.
 		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file",
 		"auth.ldap.ca_file", "listeners.nats.client_ca_file",

@@ -49,6 +49,9 @@ func (m *Manager) runExpiryLoop() {
 	conn := m.cfg.Broker.ControlConn
 	lastDiscovery, connGeneration := time.Now(), conn.ReconnectGeneration()
 	for tickNumber := range stream.Ticks(m.ctx, m.cfg.ExpiryCheckInterval) {
+		if m.isStarting() {
+			continue
+		}
 		m.announceUsedQueues(tickNumber)
 		// While this node was disconnected, it may have missed an operator's change to a queue.
 		if time.Since(lastDiscovery) > queueDiscoveryInterval || connGeneration != conn.ReconnectGeneration() {
@@ -186,7 +189,14 @@ func (m *Manager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool)
 	if err != nil {
 		return unlock, err
 	}
-	return nil, m.deleteStream(ctx, q)
+	var messageCount int64
+	if !onlyIfEmpty {
+		messageCount, _ = m.countMessages(ctx, router.Route{Channel: q.channel, Subject: q.subject}) // It is only logged.
+	}
+	if err = m.deleteStream(ctx, q); err == nil && messageCount > 0 {
+		m.cfg.Logger.Info("deleted the messages of an expired queue", "queue", q.channel, "messages", messageCount)
+	}
+	return nil, err
 }
 
 // checkDeletable returns nil if the queue appears to be unused. A client can start to use the queue at any time, so the

@@ -9,7 +9,7 @@
 //     overrides.go (from an operator, through edit.go). stream_config.go turns them into JetStream's settings.
 //   - Limits: length.go (one queue), total.go (the size of all queues), table.go and owner.go (their number).
 //   - Expiry and deletion: delete.go; usage.go and activity.go find out whether any node uses the queue.
-//   - Startup and shutdown: recover.go. Restarts of external NATS servers: memory_consumer.go.
+//   - Startup and shutdown: new_limits.go and recover.go. Restarts of external NATS servers: memory_consumer.go.
 //   - What operators see: monitor.go and the other monitor files, and watch.go (the events of messages).
 //
 // This package is not a supported API and may change in any release.

@@ -1,6 +1,10 @@
 package queue
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
 
 // describeEffects returns the notes on what happens to the messages of a queue when its arguments in effect change.
 func describeEffects(before, after Arguments, messageCount, streamBytes int64) (result EditResult) {
@@ -11,10 +15,10 @@ func describeEffects(before, after Arguments, messageCount, streamBytes int64) (
 		result.Notes = append(result.Notes, "The new max_age applies only to new messages.")
 	}
 	if before.DropsOverflow() && after.DropsOverflow() { // The queue is already within the limits that are not lowered.
-		if !isLower(after.MaxLength, before.MaxLength) {
+		if !stream.IsLower(after.MaxLength, before.MaxLength) {
 			after.MaxLength = 0
 		}
-		if !isLower(after.MaxLengthBytes, before.MaxLengthBytes) {
+		if !stream.IsLower(after.MaxLengthBytes, before.MaxLengthBytes) {
 			after.MaxLengthBytes = 0
 		}
 	}

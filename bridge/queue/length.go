@@ -290,7 +290,7 @@ func (q *queue) needsTrimming() bool {
 
 // trim drops the oldest messages of a queue that exceeds its MaxLengthBytes. q may be nil.
 func (m *Manager) trim(q *queue) {
-	if q == nil || !q.needsTrimming() {
+	if q == nil || !q.needsTrimming() || m.isStarting() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, trimTimeout)

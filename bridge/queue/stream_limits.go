@@ -17,6 +17,3 @@ func (a Arguments) applyMaxLength(cfg *jetstream.StreamConfig) {
 		cfg.MaxMsgsPerSubject = -1
 	}
 }
-
-// isLower reports whether limit is stricter than other. A value below 1 means no limit.
-func isLower(limit, other int64) bool { return limit > 0 && (other <= 0 || limit < other) }

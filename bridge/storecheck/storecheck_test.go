@@ -237,6 +237,7 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 		"STORE":                   "has 1 of 3 replicas, and adding replicas failed",
 		"SESSIONS":                "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_format":         "has 1 of 3 replicas, and adding replicas failed",
+		"natstomp_limits":         "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_health":         "has 1 of 3 replicas, and adding replicas failed",
 		"BOUND":                   "nats stream edit BOUND --replicas 3",
 	})

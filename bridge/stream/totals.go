@@ -8,6 +8,8 @@ type Totals struct {
 	// Expired counts the messages that the node has discarded, because they had expired when it was about to store or
 	// deliver them.
 	Expired uint64 `json:"expired,omitempty"`
+	// Dropped counts the messages that the node has deleted at its start, because they exceeded a new length limit.
+	Dropped uint64 `json:"dropped,omitempty"`
 	// HasStoredTTL is true if the node has stored a message that JetStream deletes when it expires.
 	HasStoredTTL bool `json:"ttl,omitempty"`
 	// IsRemoving is true while the node removes messages that Removed does not include yet.

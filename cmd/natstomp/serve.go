@@ -47,6 +47,10 @@ loopback ports, keeps messages in memory, and prints its addresses as one line
 of JSON when it is ready. It ignores the data directory, the cluster and the
 external NATS server of a configuration file.
 
+If new limits would delete stored messages, natstomp stops and gives their
+number. On a terminal, it asks for confirmation. Otherwise it prints a code for
+--confirm-drop, which confirms only that change.
+
 SIGINT or SIGTERM starts a graceful shutdown, and a second signal stops natstomp
 immediately. SIGHUP reloads the policy, users, keys and certificates, and
 reopens the audit log. natstomp also reloads the policy, users, keys and
@@ -67,7 +71,20 @@ certificates when their files change.`,
 	source := settings.AddFlags(c, p)
 	source.ShortenHelp()
 	source.AddTemporaryFlag()
-	c.RunE = func(*cobra.Command, []string) error { return runServe(p, source) }
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		err := runServe(p, source)
+		refusal, isRefused := errors.AsType[*connector.DropError](err)
+		if !isRefused || !cli.IsTerminal(p.Stdin) || !cli.IsTerminal(p.Stderr) {
+			return err
+		}
+		if p.Confirm("warning: "+refusal.Error()+"\nDrop the messages?") != nil {
+			return errors.New("canceled; no message was deleted")
+		}
+		if err := c.Flags().Set("confirm-drop", refusal.Code); err != nil {
+			return err
+		}
+		return runServe(p, source)
+	}
 	return c
 }
 

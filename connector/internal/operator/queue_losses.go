@@ -105,10 +105,11 @@ func (a *lossAccount) update(q *queue.State, usage usageByNode, isComplete bool)
 	maps.Copy(totals, a.totals) // A node that does not respond may return with the same totals.
 	for node := range usage {
 		from, to := a.totals[node], usage[node][q.Channel].Totals
-		if to.Stored < from.Stored || to.Removed < from.Removed || to.Expired < from.Expired {
+		if to.Stored < from.Stored || to.Removed < from.Removed || to.Expired < from.Expired || to.Dropped < from.Dropped {
 			isComplete = false // The node has restarted.
 		} else {
 			a.Expired += to.Expired - from.Expired
+			a.countDropped(q, to.Dropped-from.Dropped)
 			a.missingCount += int64(to.Stored-from.Stored) - int64(to.Removed-from.Removed)
 		}
 		if to != from {
@@ -126,6 +127,14 @@ func (a *lossAccount) update(q *queue.State, usage usageByNode, isComplete bool)
 		a.missingCount = 0
 	}
 	return canLose && (!isIdle || a.missingCount > 0)
+}
+
+func (a *lossAccount) countDropped(q *queue.State, count uint64) {
+	if count > 0 {
+		a.Dropped += count
+		a.droppedAt = time.Now()
+		a.argumentsAtDrop = q.Arguments
+	}
 }
 
 func (a *lossAccount) canExpire(q *queue.State) bool {
@@ -155,9 +164,7 @@ func (o *Operator) countMissing(ctx context.Context, r *queueReport, queues []*q
 		}
 		a.progress, a.progressAt = progress, r.usage.at
 		if !a.canExpire(q) || slices.ContainsFunc(q.Limits, func(l queue.Limit) bool { return l.Drops && l.IsReached }) {
-			if a.Dropped += uint64(lostCount); lostCount > 0 {
-				a.droppedAt, a.argumentsAtDrop = time.Now(), q.Arguments
-			}
+			a.countDropped(q, uint64(lostCount))
 		} else {
 			a.Expired += uint64(lostCount)
 		}

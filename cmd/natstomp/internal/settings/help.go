@@ -17,7 +17,7 @@ var flagGroups = []struct {
 	title    string
 	sections []string
 }{
-	{"Flags", []string{"", "profile", "allow_insecure", "close_on_error", "log", "tracing"}},
+	{"Flags", []string{"", "profile", "allow_insecure", "close_on_error", "confirm_drop", "log", "tracing"}},
 	{"Listeners", []string{"listeners"}},
 	{"NATS", []string{"nats"}},
 	{"Cluster", []string{"cluster"}},

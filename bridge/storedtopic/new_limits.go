@@ -1,0 +1,116 @@
+package storedtopic
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// LookUpTopicStreams returns those of the streams TOPICS and DURABLE_TOPICS that exist.
+func (m *Manager) LookUpTopicStreams(ctx context.Context) broker.StreamList {
+	return m.cfg.Broker.LookUpStreams(ctx, []string{topicsStreamName, durableTopicsStreamName})
+}
+
+// FindLosses returns what Config.Store would delete if info describes a stream of stored topics. previous holds the
+// limits that were in effect before. FindLosses changes nothing, and may be called before Start.
+func (m *Manager) FindLosses(ctx context.Context, info *jetstream.StreamInfo, previous config.Store) (losses []stream.Loss, err error) {
+	s := m.ownStream(info.Config.Name)
+	switch {
+	case s == nil || !IsOwnStream(&info.Config) || info.State.Msgs == 0:
+		return nil, nil
+	case s == m.durableTopicsStream:
+		return m.findDurableLosses(ctx, info, previous)
+	case m.cfg.Broker.IsExternal(): // An existing stream keeps its limits.
+		return nil, nil
+	}
+	place, limits := "stored topics (stream "+s.name+")", s.limits()
+	loss := stream.Loss{Place: place, Limit: "store.max_messages"}
+	if loss.Count, err = stream.CountExcess(ctx, m.cfg.Broker, info, limits.MaxMsgsPerSubject); err != nil {
+		return nil, err
+	}
+	if stream.IsLower(limits.MaxAge, info.Config.MaxAge) {
+		firstSeqs := make(map[string]uint64)
+		for _, subject := range info.Config.Subjects {
+			firstSeqs[subject] = 1
+		}
+		delete(firstSeqs, stream.DedupMarkerSubject(s.name, ">"))
+		count, err := m.countOlder(ctx, info, firstSeqs, limits.MaxAge)
+		if err != nil {
+			return nil, err
+		}
+		loss = larger(loss, stream.Loss{Place: place, Limit: "store.max_age", Count: count})
+	}
+	excessBytes := int64(info.State.Bytes) - limits.MaxBytes
+	if limits.Discard == jetstream.DiscardOld && stream.IsLower(limits.MaxBytes, info.Config.MaxBytes) && excessBytes > 0 {
+		count := 1 + uint64(excessBytes-1)/(info.State.Bytes/info.State.Msgs)
+		loss = larger(loss, stream.Loss{Place: place, Limit: "store.max_bytes, estimated from their average size", Count: count})
+	}
+	return []stream.Loss{loss}, nil
+}
+
+// larger returns the loss with more messages. All limits delete the oldest messages, so their counts do not add up.
+func larger(a, b stream.Loss) stream.Loss {
+	if b.Count > a.Count {
+		return b
+	}
+	return a
+}
+
+// findDurableLosses returns the unacked messages that a lower store.durable_max_age would delete.
+func (m *Manager) findDurableLosses(ctx context.Context, info *jetstream.StreamInfo, previous config.Store) ([]stream.Loss, error) {
+	maxAge := m.cfg.Store.DurableMaxAge
+	if !stream.IsLower(maxAge, previous.DurableMaxAge) {
+		return nil, nil
+	}
+	firstSeqs := make(map[string]uint64)
+	err := m.cfg.Broker.ForEachConsumer(ctx, info.Config.Name, func(c *jetstream.ConsumerInfo) {
+		firstSeq := c.AckFloor.Stream + 1
+		if c.NumAckPending == 0 {
+			firstSeq = c.Delivered.Stream + 1
+		}
+		for _, filter := range stream.Filters(c.Config) {
+			if known, ok := firstSeqs[filter]; !ok || firstSeq < known {
+				firstSeqs[filter] = firstSeq
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	count, err := m.countOlder(ctx, info, firstSeqs, maxAge)
+	return []stream.Loss{{Place: "durable subscriptions", Limit: "store.durable_max_age", Count: count}}, err
+}
+
+// countOlder returns the number of messages that are older than maxAge, and match a subject filter of firstSeqs from
+// its sequence on.
+func (m *Manager) countOlder(ctx context.Context, info *jetstream.StreamInfo, firstSeqs map[string]uint64, maxAge time.Duration) (count uint64, err error) {
+	b, name := m.cfg.Broker, info.Config.Name
+	kept, err := b.GetFromLeader(ctx, name, map[string]any{"start_time": time.Now().Add(-maxAge), "next_by_subj": ">"})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		kept.Sequence = info.State.LastSeq + 1
+	} else if err != nil {
+		return 0, err
+	}
+	for filter, firstSeq := range firstSeqs {
+		hasOlder, err := b.HasMessageInRange(ctx, name, []string{filter}, firstSeq, kept.Sequence-1)
+		if err != nil {
+			return 0, err
+		}
+		if !hasOlder {
+			continue
+		}
+		total, totalErr := stream.CountFrom(ctx, b, name, filter, firstSeq)
+		keptCount, err := stream.CountFrom(ctx, b, name, filter, kept.Sequence)
+		if err := errors.Join(totalErr, err); err != nil {
+			return 0, err
+		}
+		count += max(total, keptCount+1) - keptCount // Messages may have arrived between the two requests.
+	}
+	return min(count, info.State.Msgs), nil // Filters can overlap.
+}

@@ -13,6 +13,9 @@ import (
 // Auto is the [Size] that is written as "auto" in the configuration file.
 const Auto = config.Auto
 
+// None turns a limit of a [QueueSetting] off, whereas a zero field inherits the limit.
+const None = config.None
+
 // AutoAge is the value of Store.MaxAge that is written as "auto" in the configuration file.
 const AutoAge = config.AutoAge
 

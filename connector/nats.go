@@ -88,9 +88,14 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	s.wg.Go(func() {
 		if err != nil {
 			s.retryWithBackoff(serverCtx, "NATS is not ready; retrying", func() error {
-				return s.tryInitNATS(serverCtx, declaredQueues, checker)
+				err := s.tryInitNATS(serverCtx, declaredQueues, checker)
+				if isDropError(err) {
+					s.fail(err)
+					return backoff.Permanent(err)
+				}
+				return err
 			})
-			if serverCtx.Err() != nil {
+			if !s.natsInitialized.Load() || serverCtx.Err() != nil {
 				return
 			}
 			s.log.Info("NATS is ready", "server", s.broker.ServerName(), "durability", s.broker.Durability())
@@ -103,7 +108,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 // needsOperator reports whether an error of tryInitNATS will not go away by itself.
 func needsOperator(err error) bool {
 	_, isAmbiguous := errors.AsType[*dataformat.AmbiguousError](err)
-	return isAmbiguous || errors.Is(err, dataformat.ErrNewer) || errors.Is(err, broker.ErrServerTooOld) ||
+	return isAmbiguous || isDropError(err) || errors.Is(err, dataformat.ErrNewer) || errors.Is(err, broker.ErrServerTooOld) ||
 		errors.Is(err, broker.ErrOpenNATS) || errors.Is(err, router.ErrSharedBinding)
 }
 
@@ -136,6 +141,12 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 	defer cancelProbe()
 	if err := s.broker.ProbeJetStream(probeCtx); err != nil {
 		return err
+	}
+	// Until the migrator has loaded the format, the node changes no stream and deletes no message.
+	if s.broker.DataFormat().Format == dataformat.Unknown {
+		if err := s.checkNewLimits(ctx); err != nil {
+			return err
+		}
 	}
 	if err := s.migrator.Load(ctx); err != nil { // This can take long if the data has no format number.
 		return err
@@ -198,7 +209,7 @@ func (s *Server) updateMaxBodySize() {
 // message whenever the error differs from the previous one.
 func (s *Server) retryWithBackoff(ctx context.Context, logMessage string, try func() error) {
 	lastLoggedError := ""
-	// The error is ignored, because Retry only gives up when ctx is done.
+	// The error is ignored, because Retry only gives up when ctx is done or try tells it to.
 	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() },
 		backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: minRetryDelay, Multiplier: 2, MaxInterval: maxRetryDelay,
@@ -292,6 +303,11 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			return s.redoLog.MovePinned(ctx, d, source, owner)
 		},
 	})
+	if !b.IsShared() {
+		if err := s.checkNewLimits(ctx); err != nil {
+			return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
+		}
+	}
 	for _, d := range b.DamagedFiles {
 		s.bridge.Warnings.Raise(warning.DamagedFile, d.Path,
 			d.String()+", so messages may be lost; check the disk, and restore a backup or have the producers send the messages again")

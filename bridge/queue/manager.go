@@ -186,7 +186,7 @@ func (m *Manager) Ensure(route router.Route, owner string) error {
 func (m *Manager) Totals() map[string]stream.Totals {
 	totals := make(map[string]stream.Totals)
 	for _, q := range m.table.all() {
-		if t := q.stream.Totals(); t != (stream.Totals{}) {
+		if t := m.totals(q); t != (stream.Totals{}) {
 			totals[q.channel] = t
 		}
 	}

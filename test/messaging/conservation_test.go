@@ -2,6 +2,7 @@ package messaging_test
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -225,16 +226,22 @@ func (s *scenario) restart() {
 		}
 	}
 	s.record("start", "\n"+s.settings.yaml())
-	s.must(s.server.Start(s.t.Context()))
+	err := s.server.Start(s.t.Context())
+	if refusal, ok := errors.AsType[*connector.DropError](err); ok {
+		s.record("confirm", refusal)
+		s.must(s.configure(s.settings, "--confirm-drop", refusal.Code))
+		err = s.server.Start(s.t.Context())
+	}
+	s.must(err)
 	poll.Until(s.t, s.server.Ready)
 	_, s.js = natstest.Connect(s.t, s.server.Status().NATS.ClientAddress)
 }
 
 // configure creates the server, unless it refuses the settings.
-func (s *scenario) configure(settings serverSettings) error {
+func (s *scenario) configure(settings serverSettings, flags ...string) error {
 	file := filepath.Join(s.t.TempDir(), "natstomp.yaml")
 	s.must(os.WriteFile(file, []byte(settings.yaml()), 0o600))
-	cfg, err := settingstest.Load([]string{"--config", file})
+	cfg, err := settingstest.Load(append(flags, "--config", file))
 	if err != nil {
 		return err
 	}

@@ -55,8 +55,10 @@ func (t *translation) translateRabbitMQ() {
 	t.translateListeners(conf)
 	t.translateRabbitMQUsers(conf)
 	hosts := t.readHosts()
-	// An operator policy, which is not translated, can stop a queue from dropping messages.
-	mayKeepMessages := t.definitions.find("parameters", "value", "definition", "overflow") != nil
+	if n := conf.find("consumer_timeout"); n != nil {
+		t.set(n, object{"queues.ack_timeout": n.value + "ms"})
+	}
+	operatorPolicies := t.definitions.all("parameters", "value")
 	isDeadLetterQueue := map[string]bool{} // by the name without a host
 	// A settings entry without a host applies in all hosts, so the default host comes last.
 	ordered := slices.DeleteFunc(slices.Collect(maps.Values(hosts)), func(h *virtualHost) bool { return h == nil })
@@ -64,7 +66,7 @@ func (t *translation) translateRabbitMQ() {
 	for _, h := range ordered {
 		t.translateExchanges(h)
 		for _, q := range h.queues {
-			isDeadLetterQueue[t.translateQueue(h, q, mayKeepMessages)] = true
+			isDeadLetterQueue[t.translateQueue(h, q, operatorPolicies)] = true
 		}
 		if h.prefix != "" {
 			t.addToList(t.definitions, "queues.settings", h.prefix.Channel(">"), queueEntry{Queue: h.prefix.Channel(">")})

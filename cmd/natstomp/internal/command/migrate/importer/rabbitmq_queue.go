@@ -4,13 +4,27 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/natstomp/natstomp/router"
 )
 
+// defaultDeliveryLimit is the number of redeliveries that a quorum queue allows by default since RabbitMQ 4.0.
+const defaultDeliveryLimit = 20
+
 // arguments reads the settings of a queue from its arguments and from the definition of its policy.
 type arguments struct {
 	own, policy *node
+	// untranslated holds the policies that may apply to the queue too.
+	untranslated []*node
+}
+
+// mayBeSet reports whether an untranslated policy sets a key. The definition of an operator policy is either an object
+// or a list of pairs.
+func (a arguments) mayBeSet(key string) bool {
+	return slices.ContainsFunc(a.untranslated, func(policy *node) bool {
+		return slices.ContainsFunc(policy.all("definition"), func(n *node) bool { return n.value == key || n.find(key) != nil })
+	})
 }
 
 // find returns the node that sets a key. An argument takes precedence over the policy.
@@ -47,28 +61,30 @@ func (h *virtualHost) policiesFor(q *queue) (found []queuePolicy) {
 }
 
 // translateQueue declares a queue with its settings, and returns the name of its dead-letter queue or "".
-// mayKeepMessages means that an untranslated setting may keep the messages that expire or exceed a limit.
-func (t *translation) translateQueue(h *virtualHost, q *queue, mayKeepMessages bool) string {
+func (t *translation) translateQueue(h *virtualHost, q *queue, operatorPolicies []*node) string {
 	q.useChildren("durable", "type", "arguments") // Every queue of natstomp is durable.
 	if q.Type == "classic" {
 		q.take("arguments", "x-queue-type")
 	}
 	t.addToList(q.node, "queues.declare", q.channel, q.channel)
-	a := arguments{own: q.find("arguments")}
+	a := arguments{own: q.find("arguments"), untranslated: slices.Clone(operatorPolicies)}
 	if policies := h.policiesFor(q); len(policies) == 1 && policies[0].pattern.matches(q.Name) {
 		a.policy = policies[0].find("definition")
 	} else if len(policies) > 0 {
 		t.reportSetting(q.node, "No policy is applied to the queue, because it is not certain which one RabbitMQ uses.")
-		mayKeepMessages = mayKeepMessages || slices.ContainsFunc(policies, func(p queuePolicy) bool {
-			return cmp.Or(p.find("definition", "dead-letter-exchange"), p.find("definition", "overflow")) != nil
-		})
+		for _, p := range policies {
+			a.untranslated = append(a.untranslated, p.node)
+		}
 	}
 	item := object{}
 	if priority := a.limit("max-priority"); priority > 0 {
 		item["max_priority"] = priority
 	}
-	if redeliveries := a.limit("delivery-limit"); redeliveries >= 0 && q.Type == "quorum" { // Other types ignore it.
+	if redeliveries := t.deliveryLimit(q, a); redeliveries >= 0 && q.Type == "quorum" { // Other types ignore it.
 		item["max_deliveries"] = redeliveries + 1
+	}
+	if timeout := a.limit("consumer-timeout"); timeout > 0 {
+		item["ack_timeout"] = strconv.FormatInt(timeout, 10) + "ms"
 	}
 	if a.own.take("x-single-active-consumer") == "true" {
 		item["exclusive"] = true
@@ -76,14 +92,38 @@ func (t *translation) translateQueue(h *virtualHost, q *queue, mayKeepMessages b
 	target := h.deadLetterTarget(q, a)
 	if target != "" {
 		item["dead_letter_queue"] = target
-	} else if a.find("dead-letter-exchange") != nil {
-		t.reportSetting(q.node, "The dead letters go to dlq.<name>, because their exchange does not lead to exactly one other queue.")
 	}
-	t.translateLimits(q, a, item, mayKeepMessages || a.find("dead-letter-exchange") != nil)
+	hasExchange := a.find("dead-letter-exchange") != nil || a.mayBeSet("dead-letter-exchange")
+	t.translateLimits(q, a, item, hasExchange || a.mayBeSet("overflow"))
+	if target == "" && hasExchange {
+		t.reportSetting(q.node, "The dead letters go to dlq.<name>, because their exchange does not lead to exactly one other queue.")
+		// Without a target of its own, the queue would delete the messages that expire.
+		target = router.LocalName(router.DeadLetterChannel(q.channel))
+		item["dead_letter_queue"] = target
+	}
 	if len(item) == 0 || !t.addToList(q.node, "queues.settings", q.channel, queueEntry{q.channel, item}) {
 		return ""
 	}
 	return target
+}
+
+// deliveryLimit returns the number of redeliveries after which RabbitMQ gives up on a message of q, or -1.
+func (t *translation) deliveryLimit(q *queue, a arguments) int64 {
+	if limit := a.limit("delivery-limit"); a.find("delivery-limit") != nil || q.Type != "quorum" {
+		return limit
+	}
+	version := cmp.Or(t.definitions.peek("rabbitmq_version"), t.definitions.peek("rabbit_version"))
+	major, _, _ := strings.Cut(version, ".")
+	number, err := strconv.Atoi(major)
+	if err != nil || a.mayBeSet("delivery-limit") {
+		t.reportSetting(q.node, "The queue redelivers without a limit, because its delivery limit on RabbitMQ is not certain. "+
+			"Since version 4.0, the default equals max_deliveries: 21.")
+		return -1
+	}
+	if number < 4 {
+		return -1
+	}
+	return defaultDeliveryLimit
 }
 
 // translateLimits adds the TTL and the length limits to item, unless natstomp would delete messages that RabbitMQ kept.

@@ -85,6 +85,9 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 	if err != nil {
 		return nil, err
 	}
+	if err := s.env.Parser().CheckDeclared(&route); err != nil {
+		return nil, err
+	}
 	resolver := exchange.TargetResolver{
 		Exchanges: s.env.Exchanges,
 		Authorize: func(t *exchange.Target) error {

@@ -51,7 +51,8 @@ func (s *Server) sampleMetrics() metrics.Sample {
 	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
-		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.PullRequests, stats.ExpiredMessages, stats.DeletedQueues
+		m.PullRequests, m.DeletedQueues = stats.PullRequests, stats.DeletedQueues
+		m.ExpiredMessages += stats.ExpiredMessages
 		m.GroupMessagesLost = stats.DroppedGroupMessages
 		m.TrimmedMessages = stats.TrimmedMessages
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams

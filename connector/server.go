@@ -150,6 +150,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Dialect:        headers.Dialect(cfg.Headers.Dialect),
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
+		IsSingleNode:           !cfg.NATS.External() && !cfg.Cluster.Enabled(),
+		DurableMaxAge:          cfg.Store.DurableMaxAge,
 		OverflowThresholdBytes: cfg.overflowThresholdBytes(),
 		DefaultHostName:        router.HostNamed(cfg.Destinations.DefaultHost).Name(),
 	}

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -37,7 +38,7 @@ func validate(c config.Destinations) error {
 	var errs []error
 	for _, s := range [...]struct{ key, value string }{
 		{"destinations.bare_names", c.BareNames},
-		{"destinations.default_pattern", c.DefaultPattern},
+		{"destinations.default_pattern", cmp.Or(c.DefaultPattern, "events")},
 	} {
 		if _, ok := patternBySettingValue[s.value]; !ok {
 			errs = append(errs, fmt.Errorf("%s: must be events, queues, store, auto or none, not %q", s.key, s.value))

@@ -21,7 +21,7 @@ func quoteAsInErrorMessage(s string) string {
 var goEscapePattern = regexp.MustCompile(`\\(x..|u....|U........|.)`)
 
 func TestDefaultConfig(t *testing.T) {
-	want := config.Destinations{BareNames: "queues", DefaultPattern: "events", Subjects: config.Subjects{
+	want := config.Destinations{BareNames: "queues", Subjects: config.Subjects{
 		Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query.",
 	}}
 	if got := config.DefaultDestinations(); !reflect.DeepEqual(got, want) {
@@ -49,7 +49,6 @@ func TestConfigErrors(t *testing.T) {
 		want       string
 	}{
 		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: must be events, queues, store, auto or none, not "topic"`},
-		{"default pattern empty", withDefaultPattern(""), `destinations.default_pattern: must be events, queues, store, auto or none, not ""`},
 		{"bare names unknown", withBareNames("queue"), `destinations.bare_names: must be events, queues, store, auto or none, not "queue"`},
 		{"bare names empty", withBareNames(""), `destinations.bare_names: must be events, queues, store, auto or none, not ""`},
 		{"empty", withQueuePrefix(""), queueErrorPrefix + "must not be empty"},

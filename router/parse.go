@@ -104,7 +104,7 @@ func (r *Router) selectPattern(path string) (Pattern, string, error) {
 	case pattern == 0 && r.defaultPattern == 0:
 		return 0, "", fmt.Errorf("%s is not a known prefix such as /topic/ or /queue/ (see destinations.default_pattern)", quote(firstSegment))
 	case pattern == 0:
-		return r.defaultPattern, path, nil
+		return r.defaultPattern, path, r.checkUnknownPrefix(path)
 	case rest == "":
 		return 0, "", fmt.Errorf("it has no name after /%s", firstSegment)
 	}

@@ -102,7 +102,7 @@ func TestPatterns(t *testing.T) {
 		// Prefixes are case-sensitive and must match exactly. An unknown prefix becomes the first token of the channel.
 		{"/foo/bar", send, router.Route{Pattern: router.Events, Channel: "foo.bar", Subject: "foo.bar"}},
 		{"/TOPIC/a", send, router.Route{Pattern: router.Events, Channel: "TOPIC.a", Subject: "TOPIC.a"}},
-		{"/Queue/a", send, router.Route{Pattern: router.Events, Channel: "Queue.a", Subject: "Queue.a"}},
+		{"/Topic/a", send, router.Route{Pattern: router.Events, Channel: "Topic.a", Subject: "Topic.a"}},
 		{"/topic_store/a", send, router.Route{Pattern: router.Events, Channel: "topic_store.a", Subject: "topic_store.a"}},
 		{"/eventstore/a", send, router.Route{Pattern: router.Events, Channel: "eventstore.a", Subject: "eventstore.a"}},
 		{"/topic.a/b", send, router.Route{Pattern: router.Events, Channel: "topic.a.b", Subject: "topic.a.b"}},

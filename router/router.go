@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -137,6 +138,9 @@ type Router struct {
 	defaultPattern Pattern
 	// isBareNameAuto and isDefaultAuto are true if the setting for the respective pattern is "auto".
 	isBareNameAuto, isDefaultAuto bool
+	// Unless isDefaultPatternSet is true, an unknown prefix must not resemble /queue, or must be in configuredPrefixes.
+	isDefaultPatternSet bool
+	configuredPrefixes  []string
 
 	bindings []parsedBinding
 	hosts    []Host // See Hosts.
@@ -159,7 +163,9 @@ func New(c config.Destinations) (*Router, error) {
 		return nil, err
 	}
 	r := &Router{
-		bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern],
+		bareNamePattern:     patternBySettingValue[c.BareNames],
+		defaultPattern:      patternBySettingValue[cmp.Or(c.DefaultPattern, "events")],
+		isDefaultPatternSet: c.DefaultPattern != "", configuredPrefixes: configuredPrefixes(c),
 		isBareNameAuto: c.BareNames == "auto", isDefaultAuto: c.DefaultPattern == "auto",
 		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, hasKeysByFanout: map[string]bool{},
 	}

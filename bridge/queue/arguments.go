@@ -63,6 +63,9 @@ type ArgumentsRequest struct {
 	// OnQueueFound, if not nil, receives the arguments in effect once the queue exists. It may be called more than
 	// once, always on the goroutine of the operation that was given the ArgumentsRequest.
 	OnQueueFound func(inEffect Arguments)
+	// Check, if not nil, receives the arguments that the queue has, or would have if it were created. If it returns an
+	// error, the operation fails with that error.
+	Check func(inEffect Arguments) error
 }
 
 // Encode returns the stored form of a, which is empty if no argument is set.
@@ -149,4 +152,26 @@ func (a Arguments) DifferingHeaders(other Arguments) (names []string) {
 	add("x-dead-letter-exchange", a.DeadLetterQueue != "" && a.DeadLetterQueue != other.DeadLetterQueue)
 	add("x-max-priority", a.MaxPriority > 0 && a.MaxPriority != other.MaxPriority)
 	return names
+}
+
+// HeaderThatKeepsMore returns the STOMP header name of an argument that is set in a, and that would keep messages which
+// a queue with the arguments inEffect deletes. It returns "" if there is none. A limit that rejects deletes nothing.
+func (a Arguments) HeaderThatKeepsMore(inEffect Arguments) string {
+	drops := inEffect.DropsOverflow()
+	switch {
+	case a.DeadLetterQueue != "" && inEffect.DeadLetterQueue == "" && (inEffect.MessageTTL > 0 || drops):
+		return "x-dead-letter-exchange"
+	case inEffect.MessageTTL > 0 && a.MessageTTL > inEffect.MessageTTL:
+		return "x-message-ttl"
+	case drops && a.Overflow == RejectPublish:
+		return "x-overflow"
+	case drops && inEffect.MaxLength > 0 && a.MaxLength > inEffect.MaxLength:
+		return "x-max-length"
+	case drops && inEffect.MaxLengthBytes > 0 && a.MaxLengthBytes > inEffect.MaxLengthBytes:
+		return "x-max-length-bytes"
+	case inEffect.Expires > 0 && a.Expires > inEffect.Expires,
+		inEffect.AutoDelete && !a.AutoDelete && a.Expires > AutoDeleteDelay:
+		return "x-expires"
+	}
+	return ""
 }

@@ -73,14 +73,36 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 
 // handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an
 // expiry counts as a use of the queue, so the queue does not expire while its producers keep declaring it.
-func (m *Manager) handleRepeatedArguments(q *queue, request *ArgumentsRequest) {
+func (m *Manager) handleRepeatedArguments(q *queue, request *ArgumentsRequest) error {
+	inEffect := q.arguments.Load().Arguments
+	if request.Check != nil {
+		if err := request.Check(inEffect); err != nil {
+			return err
+		}
+	}
 	if expiry := q.idleExpiry(); request.Expires > 0 && expiry > 0 && q.activity.idleTime() > expiry/usageNoticesPerExpiryPeriod {
 		q.activity.markUsed()
 		_ = m.usageTracker.announceUse(q.channel) // This fails only without NATS, and then the frame fails too.
 	}
 	if request.OnQueueFound != nil {
-		request.OnQueueFound(q.arguments.Load().Arguments)
+		request.OnQueueFound(inEffect)
 	}
+	return nil
+}
+
+// checkBeforeCreation keeps a frame that is going to fail from creating its queue. request may be nil.
+func (m *Manager) checkBeforeCreation(channel string, request *ArgumentsRequest) error {
+	if request == nil || request.Check == nil || m.Has(channel) {
+		return nil
+	}
+	refusal := request.Check(m.cfg.Settings(channel).Arguments(request.Arguments))
+	if refusal == nil {
+		return nil
+	}
+	if exists, err := m.Exists(channel, false); exists || err != nil {
+		return err // An operator may have given the existing queue other values.
+	}
+	return refusal
 }
 
 // loadOverrides reloads the queue's arguments if an operator has changed them.

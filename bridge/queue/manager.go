@@ -224,6 +224,9 @@ func (m *Manager) StreamForSend(route router.Route, owner string, request *Argum
 // If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps
 // its arguments, because it may hold the messages of other clients.
 func (m *Manager) getOrCreateQueue(route router.Route, owner string, request *ArgumentsRequest, isForConsumer bool) (*queue, error) {
+	if err := m.checkBeforeCreation(route.Channel, request); err != nil {
+		return nil, err
+	}
 	q, err := m.lookupOrRegister(route, owner)
 	if err != nil {
 		return nil, err
@@ -232,7 +235,7 @@ func (m *Manager) getOrCreateQueue(route router.Route, owner string, request *Ar
 		err = m.ensureExists(q, request, isForConsumer)
 	}
 	if err == nil && request != nil {
-		m.handleRepeatedArguments(q, request)
+		err = m.handleRepeatedArguments(q, request)
 	}
 	return q, err
 }

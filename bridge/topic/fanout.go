@@ -38,6 +38,22 @@ type Receiver interface {
 	DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) (accepted bool)
 }
 
+// ExpiryReceiver is a Receiver that learns when its messages expire.
+type ExpiryReceiver interface {
+	// DeliverExpiring replaces DeliverTopic for a message that expires. See message.Metadata.LiveExpiresAtMillis.
+	DeliverExpiring(frameTail []byte, isBufferShared bool, senderConnID string, expiresAtMillis int64) (accepted bool)
+}
+
+// deliverTo calls DeliverExpiring if the message expires and r is an ExpiryReceiver, and otherwise DeliverTopic.
+func deliverTo(r Receiver, frameTail []byte, isBufferShared bool, senderConnID string, expiresAtMillis int64) bool {
+	if expiresAtMillis > 0 {
+		if r, ok := r.(ExpiryReceiver); ok {
+			return r.DeliverExpiring(frameTail, isBufferShared, senderConnID, expiresAtMillis)
+		}
+	}
+	return r.DeliverTopic(frameTail, isBufferShared, senderConnID)
+}
+
 // GapReceiver is a Receiver that learns when it has missed messages.
 type GapReceiver interface {
 	// NotifyGap reports that count messages were dropped before a selector saw them. It is called before any later
@@ -349,20 +365,22 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // delivery is the state of one message while it is being delivered.
 type delivery struct {
-	router         *router.Router
-	msg            *nats.Msg
-	meta           message.Metadata
-	senderConnID   string
-	isBufferShared bool
-	receiverCount  int                      // the number of receivers so far
-	buffer         *[]byte                  // from encodeBuffers, or nil
-	encoding       *message.DeliveryOptions // the options for which frameTail was encoded
-	frameTail      []byte                   // nil if the message's subject has no STOMP destination
+	router          *router.Router
+	msg             *nats.Msg
+	meta            message.Metadata
+	senderConnID    string
+	expiresAtMillis int64
+	isBufferShared  bool
+	receiverCount   int                      // the number of receivers so far
+	buffer          *[]byte                  // from encodeBuffers, or nil
+	encoding        *message.DeliveryOptions // the options for which frameTail was encoded
+	frameTail       []byte                   // nil if the message's subject has no STOMP destination
 }
 
 func newDelivery(r *router.Router, m *nats.Msg, meta message.Metadata) delivery {
 	return delivery{
 		router: r, msg: m, meta: meta, senderConnID: m.Header.Get(message.OriginHeader), isBufferShared: len(m.Data) >= message.MinSharedBodySize,
+		expiresAtMillis: meta.LiveExpiresAtMillis(m.Header),
 	}
 }
 
@@ -375,7 +393,7 @@ func (d *delivery) deliver(encoding *message.DeliveryOptions, receivers *list[Re
 		if d.frameTail == nil {
 			return
 		}
-		(*r).DeliverTopic(d.frameTail, d.isBufferShared, d.senderConnID)
+		deliverTo(*r, d.frameTail, d.isBufferShared, d.senderConnID, d.expiresAtMillis)
 		d.receiverCount++
 	}
 }

@@ -45,10 +45,15 @@ func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts
 	return m
 }
 
-// DeliverTopic implements Receiver. If the receiver is closed, the member leaves the group at once, so that NATS
-// sends later messages to the other members.
+// DeliverTopic implements Receiver.
 func (m *queueGroupMember) DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) bool {
-	if m.receiver.DeliverTopic(frameTail, isBufferShared, senderConnID) {
+	return m.DeliverExpiring(frameTail, isBufferShared, senderConnID, 0)
+}
+
+// DeliverExpiring implements ExpiryReceiver. If the receiver is closed, the member leaves the group at once, so that
+// NATS sends later messages to the other members.
+func (m *queueGroupMember) DeliverExpiring(frameTail []byte, isBufferShared bool, senderConnID string, expiresAtMillis int64) bool {
+	if deliverTo(m.receiver, frameTail, isBufferShared, senderConnID, expiresAtMillis) {
 		return true
 	}
 	m.topic.hub.droppedGroupMessageCount.Add(1)

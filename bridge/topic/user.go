@@ -161,6 +161,9 @@ func (r *UserRelay) receive(natsMsg *nats.Msg) {
 // MemorySize returns an estimate of the memory that m occupies, in bytes.
 func (m *UserMessage) MemorySize() int { return message.MemorySize(&m.msg) }
 
+// ExpiresAtMillis returns when m expires; see message.Metadata.LiveExpiresAtMillis.
+func (m *UserMessage) ExpiresAtMillis() int64 { return m.meta.LiveExpiresAtMillis(m.msg.Header) }
+
 // EncodeFrameTail encodes m for a subscription whose selector and encoding options are in opts. The result is the
 // MESSAGE frame from the destination header onward, or nil if the subscription should not receive the message. The
 // caller must not modify the result.

@@ -80,11 +80,11 @@ func TestUnknownPrefixWarning(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		_, urls := startTestServer(t)
-		const warning = "warning: /qeue/a has no known prefix"
-		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/qeue/a")
-		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/queue/a,/qeue/a")
-		runAndCheck(t, 0, warning, "sub", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
-		runAndCheck(t, 1, warning, "request", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
+		const warning = "warning: /topik/a has no known prefix"
+		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/topik/a")
+		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/queue/a,/topik/a")
+		runAndCheck(t, 0, warning, "sub", "--url", urls.tcp, "/topik/a", "--timeout", "1s")
+		runAndCheck(t, 1, warning, "request", "--url", urls.tcp, "/topik/a", "--timeout", "1s")
 		for _, args := range [][]string{
 			{"/queue/a"},
 			{"a"},

@@ -84,16 +84,38 @@ func (p Parser) ParseTargets(list []byte, userName string, check func(*router.Ro
 		if err := check(&t.Route, part); err != nil {
 			return nil, err
 		}
+		if err := p.CheckDeclared(&t.Route); err != nil {
+			return nil, err
+		}
 	}
 	return targets, nil
 }
 
-// CheckSubscribable returns an error if route is an exchange that only forwards messages. In RabbitMQ's dialect, it
-// also refuses a pattern on a direct exchange, which would deliver messages that RabbitMQ does not.
+// IsUndeclared reports whether route is an exchange that is neither built in nor configured, in RabbitMQ's dialect.
+func (p Parser) IsUndeclared(route *router.Route) bool {
+	name, _, isExchange := router.ExchangeOf(*route)
+	return isExchange && headers.Dialect(p.Dialect) == headers.RabbitMQ && p.Exchanges[name] == nil &&
+		route.Binding == nil && !strings.HasPrefix(router.LocalName(name), "amq.")
+}
+
+// CheckDeclared returns an error if route is an exchange that must be declared, but is not. Call it after the check of
+// the permission, so that other clients do not learn which exchanges exist.
+func (p Parser) CheckDeclared(route *router.Route) error {
+	if p.Router.AcceptsUnknownNames() || !p.IsUndeclared(route) {
+		return nil
+	}
+	name, _, _ := router.ExchangeOf(*route)
+	return headers.RefuseDestination(compat.UndeclaredExchange, []byte("/exchange/"+router.LocalName(name)))
+}
+
+// CheckSubscribable returns an error if route is an exchange that only forwards messages, or fails CheckDeclared. In
+// RabbitMQ's dialect, it also refuses a pattern on a direct exchange, which would deliver messages that RabbitMQ does
+// not.
 func (p Parser) CheckSubscribable(route *router.Route) error {
 	name, _, isExchange := router.ExchangeOf(*route)
 	switch e := p.Exchanges[name]; {
 	case !isExchange || e == nil:
+		return p.CheckDeclared(route)
 	case !e.AcceptsSubscribers():
 		return clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
 			"subscribe to one of its bound destinations", clienterr.Sanitize(router.LocalName(name)))

@@ -7,7 +7,9 @@ type Destinations struct {
 	// (reject the destination). Default queues.
 	BareNames string `yaml:"bare_names"`
 	// DefaultPattern is the destination type for a name that has a slash but no known prefix, such as /orders/eu. The
-	// values are those of destinations.bare_names. Default events.
+	// values are those of destinations.bare_names. If it is empty, such a name is a topic, but a misspelling of /queue
+	// is rejected. If headers.dialect is rabbitmq, an empty value or "none" also rejects undeclared exchanges. Default
+	// empty.
 	DefaultPattern string `yaml:"default_pattern"`
 	// Hosts are the names of the virtual hosts. Each has its own destinations, and the host header of CONNECT selects
 	// one. Any other value selects the default host, but it is an error if it starts with a slash or headers.dialect is
@@ -43,9 +45,8 @@ type Destinations struct {
 // DefaultDestinations returns the defaults of the destinations section.
 func DefaultDestinations() Destinations {
 	return Destinations{
-		BareNames:      "queues",
-		DefaultPattern: "events",
-		Subjects:       Subjects{Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query."},
+		BareNames: "queues",
+		Subjects:  Subjects{Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query."},
 	}
 }
 

@@ -26,10 +26,25 @@ var UnknownPrefix = &Rule{
 	Text:      "`destinations.default_pattern` decides the type of this destination; start it with `/queue` or `/topic` instead",
 }
 
-// UndeclaredExchange applies to a SEND that RabbitMQ would refuse, or would route with bindings that natstomp lacks.
+// MisspelledQueue applies to a destination that would be a topic, although its sender expects a queue.
+var MisspelledQueue = &Rule{
+	Name: "misspelled /queue", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Refused, Example: "/Queue/orders",
+	Condition: "`destinations.default_pattern` is not set, and the prefix differs from `/queue` only by case or one typo",
+	Text: "its prefix looks like a misspelling of `/queue/`; " +
+		"for a topic, start it with `/topic/` or set `destinations.default_pattern`",
+}
+
+// UndeclaredExchange applies to an exchange that RabbitMQ would refuse, or whose bindings natstomp lacks.
 var UndeclaredExchange = &Rule{
+	Name: "undeclared exchange", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Refused, Example: "/exchange/orders/created",
+	Condition: "the dialect is `rabbitmq`, the exchange is not built in, and `destinations.default_pattern` is `none` or not set",
+	Text:      "the exchange is not declared; list it with its bindings in `destinations.exchanges`",
+}
+
+// AcceptedUndeclaredExchange replaces UndeclaredExchange if the operator has chosen to accept unknown names.
+var AcceptedUndeclaredExchange = &Rule{
 	Name: "undeclared exchange", Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "/exchange/orders/created",
-	Condition: "the dialect is `rabbitmq`, the exchange is not built in, and this is the connection's first such SEND",
+	Condition: "the dialect is `rabbitmq`, `destinations.default_pattern` accepts the exchange, and this is the connection's first such SEND",
 	Text: "only the exchange's subscribers receive the message, and it is dropped if there are none; " +
 		"list the exchange and its bindings in `destinations.exchanges`",
 }
@@ -88,6 +103,7 @@ var formRules = []*Rule{
 		Name: "<name>", Brokers: AllBrokers, Scope: Send | Subscribe, Handling: Supported, Example: "orders",
 		Text: "a queue, unless `destinations.bare_names` or the header `destination-type` chooses another type",
 	},
+	MisspelledQueue,
 	UnknownPrefix,
 	AutoTypedTopic,
 	{
@@ -128,7 +144,7 @@ var formRules = []*Rule{
 	QualifiedQueue,
 	{
 		Name: "/exchange/<name>/<key>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/logs/app.error",
-		Text: "a topic exchange, which needs no declaration",
+		Text: "a topic exchange, unless `destinations.exchanges` gives it another type",
 	},
 	{
 		Name: "/exchange/<name>", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/exchange/news",
@@ -156,6 +172,7 @@ var formRules = []*Rule{
 	},
 	OtherBuiltInExchange,
 	UndeclaredExchange,
+	AcceptedUndeclaredExchange,
 	{
 		Name: "%2F in a name", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/queue/eu%2Forders",
 		Text: "stays part of the name, also in a MESSAGE, and does not separate its parts",

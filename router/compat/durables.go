@@ -5,7 +5,7 @@ import "slices"
 // subscribeAnyTopic is every subscription to a topic, an exchange or /topic-store that is not bound to a consumer.
 const subscribeAnyTopic = SubscribeTopic | SubscribeDurable | SubscribeReplay
 
-// Warnings about the names of durable subscriptions.
+// The rows about the names of durable subscriptions that have a condition.
 var (
 	DurableReplaced = &Rule{
 		Name: "activemq.subscriptionName", Brokers: ActiveMQ, Scope: SubscribeDurable, Handling: Warned, Example: "d",
@@ -22,10 +22,11 @@ var (
 		Condition: "the frame also has `durable-subscription-name` or one of its aliases, and the dialect is not `rabbitmq`",
 		Text:      "the other header names the subscription, so you can remove this one",
 	}
-	SharedWithoutRedelivery = &Rule{
-		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Warned, Example: "q",
-		Condition: "the subscription uses a client ack mode",
-		Text:      "the messages that a subscriber has not acknowledged are lost when it leaves, so add `durable` to have them redelivered",
+	UnstorableNamedQueue = &Rule{
+		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Refused, Example: "q",
+		Condition: "the subscription uses a client ack mode, and a durable subscription to its destination would fail",
+		Text: "a named queue needs a durable subscription to redeliver messages; " +
+			"add `exclusive` for a single subscriber, or use `x-group`, which redelivers nothing",
 	}
 	NoDurableDeleted = &Rule{
 		Name: "durable", Brokers: RabbitMQ, Scope: Unsubscribe, Handling: Warned, Example: "true",
@@ -89,14 +90,14 @@ var durableNameRules = []*Rule{
 	},
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeTopic, Handling: Supported, Example: "q",
-		Text: "the subscriptions of one user that give the same name share the messages",
+		Text: "the subscriptions of one user that give the same name share the messages, which are stored until the last one leaves",
 	},
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable | Unsubscribe, Handling: Supported, Example: "q",
 		Text: "names the durable subscription instead of the destination and `id`",
 	},
 	QueueNameOverridden,
-	SharedWithoutRedelivery,
+	UnstorableNamedQueue,
 	{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeReplay, Handling: Refused, Example: "q",
 		Text: "subscribers can share stored messages only through a durable subscription",
@@ -120,7 +121,7 @@ var topicQueueRules = slices.Concat(
 		},
 		{
 			Name: "x-expires", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Warned, Example: "60000",
-			Text: "the subscription is not durable, so it ends as soon as its subscriber leaves",
+			Text: "the subscription is not durable, so it ends when its last subscriber leaves",
 		},
 		{
 			Name: "x-queue-type", Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeDurable, Handling: Refused,
@@ -150,6 +151,6 @@ var topicQueueRules = slices.Concat(
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Refused, Example: "dead",
-		Text: "only a durable subscription to a topic has dead letters",
+		Text: "only a durable subscription to a topic can choose a dead-letter queue",
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 )

@@ -18,6 +18,13 @@ var (
 		Text: "the queue has another value, from its creation or from the server's settings; " +
 			"`natstomp queues show` lists the values, and `natstomp queues set` changes them",
 	}
+	ArgumentKeepsMore = &Rule{
+		Name: "any queue argument", Brokers: RabbitMQ, Handling: Refused,
+		Scope:     createsQueue | usesSessionQueue | SubscribeDurable | SubscribeVirtualTopic,
+		Condition: "the queue's arguments or the server's settings would delete messages that the argument keeps",
+		Text: "the queue would delete messages that this header keeps; " +
+			"remove the header, or change the queue with `natstomp queues set` or in the server's settings",
+	}
 	ArgumentNotPermitted = &Rule{
 		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable | SubscribeVirtualTopic, Handling: Warned,
 		Condition: "the client lacks a permission that the argument needs",
@@ -96,7 +103,8 @@ var queueArgumentRules = slices.Concat(
 			Name: "x-dead-letter-routing-key", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "dead",
 			Text: "names the dead-letter queue of a new queue if `x-dead-letter-exchange` is empty",
 		},
-		DiscardedDeadLetters, ExpiryTargetNotPermitted, InvalidDeadLetterTarget, ArgumentDiffers, ArgumentNotPermitted,
+		DiscardedDeadLetters, ExpiryTargetNotPermitted, InvalidDeadLetterTarget,
+		ArgumentKeepsMore, ArgumentDiffers, ArgumentNotPermitted,
 		{
 			Name: "x-queue-type", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Refused, Values: []string{"stream"}, Example: "stream",
 			Text: "the consumers of a queue share its messages, so use `/topic-store/` to let each reader receive all of them",
@@ -110,8 +118,9 @@ var queueArgumentRules = slices.Concat(
 			Text: "the destination names the queue, as in RabbitMQ, so you can remove the header",
 		},
 		{
-			Name: "exclusive", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Warned, OffValue: "false", Example: "true",
-			Text: "every client with permission can use the queue, so use `/temp-queue` for a private one",
+			Name: "exclusive", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Refused, OffValue: "false", Example: "true",
+			Text: "every client with permission can use the queue; for a private one, list it in `queues.sessions` or use " +
+				"`/temp-queue`, and for one consumer at a time, use `x-single-active-consumer`",
 		},
 		{
 			Name: "durable", Brokers: RabbitMQ, Scope: usesAnyQueue &^ Send, Handling: Implied, Example: "true",

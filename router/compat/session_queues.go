@@ -17,6 +17,13 @@ var ManySessionNames = &Rule{
 		"`*-user*` to `queues.sessions`; new queues then cost far less and do not count towards `limits.queues`",
 }
 
+// DurableSessionQueue applies to a subscriber that expects its queue to remain.
+var DurableSessionQueue = &Rule{
+	Name: "durable", Brokers: RabbitMQ, Scope: SubscribeSessionQueue, Handling: Refused, Example: "true",
+	Condition: "`durable` or `persistent` is `true`, and the frame has no `auto-delete`, `exclusive` or `x-expires`",
+	Text:      aSessionQueue + "is emptied 30 s after its subscriber has gone, so use an ordinary queue to keep the messages",
+}
+
 // sessionQueueRules holds the rows in which session queues differ from ordinary queues.
 var sessionQueueRules = slices.Concat(
 	[]*Rule{
@@ -55,12 +62,9 @@ var sessionQueueRules = slices.Concat(
 			Text: "a session queue is emptied 30 s after its subscriber has gone",
 		},
 	},
+	[]*Rule{DurableSessionQueue},
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: SubscribeSessionQueue, Handling: Warned, Example: "true",
-		Text: aSessionQueue + "is emptied 30 s after its subscriber has gone, so use an ordinary queue to keep the messages",
-	}, "durable", "persistent"),
-	forEach(Rule{
-		Brokers: RabbitMQ, Scope: usesSessionQueue, Handling: Warned, Example: "60000",
+		Brokers: RabbitMQ, Scope: usesSessionQueue, Handling: Warned, Example: "10000",
 		Text: aSessionQueue + "has no expiry time of its own; it is emptied 30 s after its subscriber has gone",
 	}, "x-expires"),
 	forEach(Rule{
@@ -72,8 +76,8 @@ var sessionQueueRules = slices.Concat(
 		Text: aSessionQueue + "has the limits of `queues.session_max_length`, `queues.session_overflow` and `queues.session_max_bytes`",
 	}, "x-max-length", "x-max-length-bytes", "x-overflow"),
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: usesSessionQueue, Handling: Warned, Example: "dead",
-		Text: aSessionQueue + "discards the messages that an ordinary queue would dead-letter",
+		Brokers: RabbitMQ, Scope: usesSessionQueue, Handling: Refused, Example: "dead",
+		Text: aSessionQueue + "discards the messages that an ordinary queue would dead-letter, so use an ordinary queue",
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: usesSessionQueue, Handling: Warned, OffValue: "classic", Example: "quorum",

@@ -96,11 +96,14 @@ var effectScripts = map[string][]string{
 var conditionScripts = map[*compat.Rule]string{
 	compat.DurableReplaced:         "topic-durable/activemq-replace",
 	compat.QueueNameOverridden:     "topic-durable/two-names",
-	compat.SharedWithoutRedelivery: "topic/queue-name",
+	compat.UnstorableNamedQueue:    "topic/queue-name-unstorable",
 	compat.NoDurableDeleted:        "topic-durable/queue-name",
 	compat.DiscardedDeadLetters:    "arguments/refused",
 	compat.InvalidDeadLetterTarget: "arguments/refused",
 	compat.ArgumentDiffers:         "arguments/remembered",
+	compat.ArgumentKeepsMore:       "arguments/keeps-more",
+	compat.MisspelledQueue:         "destination/misspelled-queue",
+	compat.DurableSessionQueue:     "session-queue/keeps-more",
 	compat.TransientQueue:          "arguments/remembered",
 	compat.ArgumentNotPermitted:    "arguments/not-permitted",
 	compat.NackWithoutRedelivery:   "nack/topic-warning",
@@ -118,7 +121,8 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.DurableNameOnQueue:      "destination/auto-type",
 	compat.OtherHeader:             "foreign/activemq",
 
-	compat.ExpiryTargetNotPermitted: "arguments/not-permitted",
+	compat.ExpiryTargetNotPermitted:   "arguments/not-permitted",
+	compat.AcceptedUndeclaredExchange: "destination/explicit-default-pattern",
 }
 
 var scopesByCommand = map[string]compat.Scope{

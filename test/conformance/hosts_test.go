@@ -45,13 +45,13 @@ func TestConformanceInHost(t *testing.T) {
 		if canWatch && !script.IsTimed {
 			if server := serverFor(t, servers, script); !isWatched[server] {
 				isWatched[server] = true
-				eavesdrop(t, server)
+				eavesdrop(t, server, script)
 			}
 		}
 		for _, version := range tier.Pick([]string{slices.Max(script.Versions)}, script.Versions) {
 			t.Run(path.Base(script.Name)+"/"+version, withServer(servers, script, func(t *testing.T, server *testserver.Server) {
 				if canWatch && script.IsTimed {
-					eavesdrop(t, server)
+					eavesdrop(t, server, script)
 				}
 				if err := conformance.Run(conformance.Env{Server: server, HiddenText: "@shop"}, script, version); err != nil {
 					t.Error(err)
@@ -66,8 +66,9 @@ var keepsOthersOut = regexp.MustCompile(`\b(auth|limits)[-:]`)
 
 // eavesdrop connects clients to the host hr and to the default host, and subscribes them to each kind of wildcard.
 // When the test ends, they must have received nothing.
-func eavesdrop(t *testing.T, server *testserver.Server) {
+func eavesdrop(t *testing.T, server *testserver.Server, script *conformance.Script) {
 	t.Helper()
+	isRabbitMQ := strings.Contains(script.ConfigFileText+strings.Join(script.Flags, " "), "rabbitmq")
 	for _, host := range []string{"hr", "/"} {
 		c := rig.Connect(t, server.TCPAddr, "host", host, "login", "alice")
 		old := rig.ConnectVersion(t, server.TCPAddr, "1.0", "host", host, "login", "alice")
@@ -75,6 +76,9 @@ func eavesdrop(t *testing.T, server *testserver.Server) {
 			"/topic/>", "/topic/*/*", "/topic-store/>", "/topic-store/*/*", "/queue/>", "/queue/*/*", "/user/>", "/exchange/amq.fanout",
 			"/exchange/logs/#", "/queue/Consumer.a.VirtualTopic.>", "/queue/ActiveMQ.DLQ",
 		} {
+			if destination == "/exchange/logs/#" && isRabbitMQ {
+				continue // The exchange is not declared.
+			}
 			c.Subscribe(destination, destination)
 			old.SendWithReceipt("SUBSCRIBE", "destination", destination) // Its messages would repeat the wildcard.
 		}

@@ -29,6 +29,7 @@ func (r *Registry) Sample() metrics.Sample {
 		SubscriptionsByPattern:     make(map[string]int),
 		SlowConsumerEventsByAction: map[string]uint64{"close": 0, "drop": 0},
 		LateAcks:                   r.env.Stats.LateAcks.Load(),
+		ExpiredMessages:            r.env.Stats.ExpiredMessages.Load(),
 		DeadLettersByReason:        make(map[string]uint64),
 		PublishersPaused:           r.env.MemoryGuard.Paused(),
 		ConnsClosedForMemory:       r.env.Stats.ConnsClosedForMemory.Load(),

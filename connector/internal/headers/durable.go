@@ -159,12 +159,24 @@ func DurableExpiry(f *frame.Frame, id *storedtopic.DurableID, warn WarnFunc) (ti
 	return max(d, minDurableExpiry), nil
 }
 
-// WarnIfSharedWithAcks warns if a non-durable subscription to a topic shares messages through x-queue-name and acks
-// them. When such a subscriber leaves, RabbitMQ would redeliver its unacked messages to the remaining subscribers.
-func WarnIfSharedWithAcks(f *frame.Frame, warn WarnFunc) {
-	if hasQueueName(f) && !hasValue(f, "exclusive", "true") && !hasValue(f, "ack", "") && !hasValue(f, "ack", "auto") {
-		warn(compat.SharedWithoutRedelivery, []byte("x-queue-name"))
+// NamedQueueNaming is the naming of the durable subscriptions that NamedQueueID returns.
+const NamedQueueNaming storedtopic.DurableNaming = "auto-delete"
+
+// NamedQueueID returns the durable subscription that stands for the named RabbitMQ queue of a non-durable subscription
+// to a topic, or nil if f names no queue. It returns the errors of GroupName.
+func NamedQueueID(f *frame.Frame, client Client, route *router.Route) (*storedtopic.DurableID, error) {
+	group, header := privateGroupName(f, client.UserName, route)
+	if _, err := GroupName(f, client.UserName, route); err != nil || group == "" {
+		return nil, err
 	}
+	if header != "x-queue-name" {
+		header = "id"
+	}
+	// Unlike a group, a durable subscription has one subject. The text before the hash is only for operators.
+	hash := sha256.Sum256([]byte(group + route.Subject))
+	name := fmt.Sprintf("%s (%x)", printable(f.Get(header)), hash[:8])
+	identity := strings.ToValidUTF8(client.UserName, "?")
+	return &storedtopic.DurableID{Identity: identity, Host: client.Host, Name: name, Naming: NamedQueueNaming}, nil
 }
 
 // GroupName returns the NATS queue group of a non-durable subscription to a topic, or "" if it is in no group. Each

@@ -66,7 +66,7 @@ var (
 	waitingTransactionsDesc  = serverDescs.add("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
 	deadLettersDesc          = serverDescs.add("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
 	lateAcksDesc             = serverDescs.add("late_acks_total", "Total ACKs and NACKs that arrived after the message had been redelivered to another consumer.")
-	expiredMessagesDesc      = serverDescs.add("expired_messages_total", "Total expired queue messages that natstomp discarded on send or on delivery. Excludes messages that JetStream expired.")
+	expiredMessagesDesc      = serverDescs.add("expired_messages_total", "Total expired messages that natstomp discarded on send or on delivery. Excludes messages that JetStream expired.")
 	deletedQueuesDesc        = serverDescs.add("deleted_queues_total", "Total unused queues that this node deleted automatically.")
 	droppedRepliesDesc       = serverDescs.add("dropped_replies_total", "Total replies that could not be delivered, by reason.", "reason")
 	pullRequestsDesc         = serverDescs.add("pulls_total", "Total pull requests sent to JetStream to fetch messages.")

@@ -65,7 +65,7 @@ type Sample struct {
 	DeadLettersByReason map[string]uint64
 	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.
 	LateAcks uint64
-	// ExpiredMessages counts queue messages that expired before they could be stored, or while the server was down.
+	// ExpiredMessages counts the expired messages that natstomp has discarded instead of storing or delivering them.
 	ExpiredMessages uint64
 	// DeletedQueues counts the unused queues that this node deleted automatically.
 	DeletedQueues uint64

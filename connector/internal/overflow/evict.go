@@ -28,7 +28,7 @@ func (s *Store) evictStalled() {
 
 // isNearlyFull reports whether queues must be evicted. That begins before the Store is full, because Push would
 // otherwise fail for all queues alike. The caller holds s.mu.
-func (s *Store) isNearlyFull() bool { return s.usedBytes > s.limitBytes/8*7 }
+func (s *Store) isNearlyFull() bool { return s.usedBytes.total > s.limitBytes/8*7 }
 
 // evictLargest evicts queues while the Store is nearly full. The caller holds s.diskMu.
 func (s *Store) evictLargest() {

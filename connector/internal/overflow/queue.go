@@ -17,10 +17,16 @@ const (
 
 // Subscriber owns a Queue. It may call the methods of its Queue with its own lock held.
 type Subscriber interface {
-	// StalledFor returns how long the client has not read anything. It is called about once a second.
+	// StalledFor returns how long the client has not read or acked anything. It is called about once a second.
 	StalledFor() time.Duration
 	// Evict treats the client as a slow consumer. It must close the Queue.
 	Evict()
+}
+
+// Message is an element of a Queue.
+type Message struct {
+	Data            []byte
+	ExpiresAtMillis int64 // Unix time, or 0 if the message does not expire
 }
 
 // Queue is the first-in, first-out overflow of one subscription. Its methods are safe for concurrent use, except that
@@ -54,9 +60,9 @@ func (s *Store) Open(logKey any, user string, subscriber Subscriber) *Queue {
 	return q
 }
 
-// Push appends a copy of message, which must not be empty. It returns false if there is no room. If isShared is true,
+// Push appends a copy of m, whose Data must not be empty. It returns false if there is no room. If isShared is true,
 // other queues get the same slice, and its contents never change.
-func (q *Queue) Push(message []byte, isShared bool) bool {
+func (q *Queue) Push(m Message, isShared bool) bool {
 	s := q.store
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,8 +75,8 @@ func (q *Queue) Push(message []byte, isShared bool) bool {
 	}
 	// Another queue may just have appended this message. If q already has the last record, the message is a new one.
 	l := s.logs[q.logKey]
-	if l == nil || last.block == l.block && last.end == l.block.size || !l.endsWith(message, isShared) {
-		if l = s.appendRecord(q.logKey, message, isShared); l == nil {
+	if l == nil || last.block == l.block && last.end == l.block.size || !l.endsWith(m, isShared) {
+		if l = s.appendRecord(q, m, isShared); l == nil {
 			return false
 		}
 	}
@@ -80,13 +86,14 @@ func (q *Queue) Push(message []byte, isShared bool) bool {
 		q.ranges = append(q.ranges, recordRange{b, l.lastOffset, b.size})
 		b.rangeCount++
 	}
-	q.size += recordHeaderBytes + len(message)
+	q.size += recordHeaderBytes + len(m.Data)
 	return true
 }
 
-// Pop removes and returns up to maxCount of the oldest messages, and at least one unless q is empty or closed. The
-// caller must not modify them. Pop may wait for the disk. It returns an error if a file is unreadable or damaged.
-func (q *Queue) Pop(maxCount int) (messages [][]byte, err error) {
+// Pop removes and returns up to maxCount of the oldest messages, and at least one unless q is empty or closed. Expired
+// messages are returned too, but do not count. The caller must not modify the messages. Pop may wait for the disk. It
+// returns an error if a file is unreadable or damaged.
+func (q *Queue) Pop(maxCount int) (messages []Message, err error) {
 	s := q.store
 	s.mu.Lock()
 	if len(q.ranges) == 0 {
@@ -122,7 +129,7 @@ func (q *Queue) Close() {
 }
 
 // readMessages returns up to maxCount messages from the beginning of a range, and the size of their records.
-func (b *block) readMessages(start, end, maxCount int) (messages [][]byte, size int, err error) {
+func (b *block) readMessages(start, end, maxCount int) (messages []Message, size int, err error) {
 	data, err := b.read(start, min(end-start, readBytes))
 	if err == nil && recordSize(data) > len(data) {
 		data, err = b.read(start, min(end-start, recordSize(data)))
@@ -130,12 +137,17 @@ func (b *block) readMessages(start, end, maxCount int) (messages [][]byte, size 
 	if err != nil {
 		return nil, 0, err
 	}
-	for len(messages) < maxCount && len(data) > recordHeaderBytes {
+	nowMillis := time.Now().UnixMilli()
+	for maxCount > 0 && len(data) > recordHeaderBytes {
 		n := recordSize(data)
-		if n <= recordHeaderBytes || n > len(data) || crc32.ChecksumIEEE(data[recordHeaderBytes:n]) != binary.BigEndian.Uint32(data[4:]) {
+		if n <= recordHeaderBytes || n > len(data) || crc32.ChecksumIEEE(data[expiryOffset:n]) != binary.BigEndian.Uint32(data[checksumOffset:]) {
 			break
 		}
-		messages, size, data = append(messages, data[recordHeaderBytes:n]), size+n, data[n:]
+		m := Message{data[recordHeaderBytes:n], int64(binary.BigEndian.Uint64(data[expiryOffset:]))}
+		if m.ExpiresAtMillis == 0 || m.ExpiresAtMillis > nowMillis {
+			maxCount--
+		}
+		messages, size, data = append(messages, m), size+n, data[n:]
 	}
 	if len(messages) == 0 {
 		return nil, 0, fmt.Errorf("the file %s is damaged", b.file.path)

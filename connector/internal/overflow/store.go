@@ -33,7 +33,8 @@ const (
 type Config struct {
 	// MaxBytes limits the size of all blocks, in memory and in files.
 	MaxBytes int
-	// MaxUnwrittenBytes limits the full blocks that wait in memory because the disk is slow or fails.
+	// MaxUnwrittenBytes limits the full blocks that wait in memory because the disk is slow or fails. Users other
+	// than the one who holds the most can exceed it; see usage.hasRoom.
 	MaxUnwrittenBytes int
 	// FreeDiskBytes returns the free space that the files share with other data.
 	FreeDiskBytes func() int64
@@ -57,8 +58,8 @@ type Store struct {
 	logs           map[any]*log
 	unwritten      []*block // the full blocks in memory, oldest first
 	unused         []*block // the blocks whose file must be deleted
-	usedBytes      int      // see block.chargedBytes
-	unwrittenBytes int
+	usedBytes      usage    // see block.chargedBytes
+	unwrittenBytes usage
 	limitBytes     int  // cfg.MaxBytes, or less if the disk is small
 	isDiskFailing  bool // the last write has failed
 }
@@ -102,14 +103,14 @@ func (s *Store) Usage() (usedBytes, queueCount int) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.usedBytes, len(s.queues)
+	return s.usedBytes.total, len(s.queues)
 }
 
 // HasAmpleRoom reports whether the disk works, and size more bytes would leave half of the space free.
 func (s *Store) HasAmpleRoom(size int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.isDiskFailing && s.usedBytes+size <= s.limitBytes/2 && s.unwrittenBytes < s.cfg.MaxUnwrittenBytes/2
+	return !s.isDiskFailing && s.usedBytes.total+size <= s.limitBytes/2 && s.unwrittenBytes.total < s.cfg.MaxUnwrittenBytes/2
 }
 
 // MakeRoom evicts queues and deletes files until the Store is within its share of the disk, assuming that other data
@@ -188,7 +189,7 @@ func (s *Store) finishWrite(b *block, f *file) (wasDiskWorking bool) {
 func (s *Store) dropFromMemory(b *block) {
 	if i := slices.Index(s.unwritten, b); i >= 0 {
 		s.unwritten = slices.Delete(s.unwritten, i, i+1)
-		s.unwrittenBytes -= b.size
+		s.unwrittenBytes.add(b.user, -b.size)
 	}
 	b.data = nil
 }

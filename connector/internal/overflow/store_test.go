@@ -62,7 +62,7 @@ func (s *testStore) push(count int, subscribers ...*testSubscriber) {
 	for range count {
 		message := make([]byte, 1<<20-recordHeaderBytes)
 		for _, r := range subscribers {
-			if !r.Push(message, true) {
+			if !r.Push(Message{Data: message}, true) {
 				s.t.Fatalf("no room for %s", r.name)
 			}
 		}
@@ -76,7 +76,9 @@ func (r *testSubscriber) popAll() (all [][]byte) {
 		if err != nil {
 			r.store.t.Fatal(err)
 		}
-		all = append(all, messages...)
+		for _, m := range messages {
+			all = append(all, m.Data)
+		}
 	}
 	return all
 }
@@ -107,8 +109,8 @@ func TestEqualMessagesAreNotMerged(t *testing.T) {
 			first, second, message := s.open("first", "a", ""), s.open("second", "a", ""), make([]byte, 100_000)
 			for range 30 {
 				s.diskMu.Lock() // A message in a file is not compared.
-				first.Push(message, isShared)
-				second.Push(message, isShared)
+				first.Push(Message{Data: message}, isShared)
+				second.Push(Message{Data: message}, isShared)
 				s.diskMu.Unlock()
 				synctest.Wait()
 			}
@@ -127,7 +129,7 @@ func TestInterleavedQueuesHaveFewRanges(t *testing.T) {
 		subscribers, want := []*testSubscriber{s.open("even", "a", ""), s.open("odd", "a", "")}, [2][][]byte{}
 		for i := range 3 * maxSharedRanges {
 			want[i%2] = append(want[i%2], fmt.Append(nil, i))
-			subscribers[i%2].Push(fmt.Append(nil, i), false)
+			subscribers[i%2].Push(Message{Data: fmt.Append(nil, i)}, false)
 		}
 		for i, r := range subscribers {
 			if len(r.ranges) > maxSharedRanges+1 || !slices.EqualFunc(r.popAll(), want[i], bytes.Equal) {
@@ -144,7 +146,7 @@ func TestFailingDiskBoundsMemoryAndIsRetried(t *testing.T) {
 		}
 		r := s.open("r", "a", "")
 		s.push(4, r)
-		if r.Push([]byte("x"), false) || s.HasAmpleRoom(0) {
+		if r.Push(Message{Data: []byte("x")}, false) || s.HasAmpleRoom(0) {
 			t.Error("the Store has room beyond MaxUnwrittenBytes")
 		}
 		if err := os.Remove(s.dir); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -66,6 +67,10 @@ type Settings struct {
 	// OverflowThresholdBytes is the size of the outbox from which topic messages go to the overflow, if that has ample
 	// room. It is at most limits.pending_bytes.
 	OverflowThresholdBytes int
+	// IsSingleNode is true if NATS is embedded and not part of a cluster.
+	IsSingleNode bool
+	// DurableMaxAge is the setting store.durable_max_age.
+	DurableMaxAge time.Duration
 	// RedeliverTopics is the setting destinations.redeliver_topics.
 	RedeliverTopics bool
 	// MessageDefaults is the setting headers.message_defaults.
@@ -138,6 +143,7 @@ type SharedState struct {
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
 	disconnectsPerMessage failureCounter
 	subscriberCounts      subscriberCounts
+	namedQueues           namedQueueTable
 	topicOverlaps         memlimit.Overlaps
 }
 

@@ -22,6 +22,7 @@ type Stats struct {
 	ConnsClosedForMemory atomic.Uint64                         // connections closed because of memory_limit
 	SlowConsumerEvents   atomic.Uint64                         // how often a message did not fit within limits.pending_bytes
 	DeadLetters          [transaction.NumReasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
+	ExpiredMessages      atomic.Uint64                         // topic messages that expired while their subscriber was behind
 	LostReplies          atomic.Uint64                         // replies that arrived after their subscription had ended
 	LateReplies          atomic.Uint64                         // replies that STOMP responders sent after the deadline
 }

@@ -83,6 +83,8 @@ type outbox struct {
 	pulledBytes         int       // the part of pendingBytes that was added with commitPulled
 	closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 
+	expiring []expiringFrame // the topic messages that may expire before the writer takes them, oldest first
+
 	overflowing   []*liveSubscription // the subscriptions that have an overflow, in the order of their turns
 	overflowBytes int                 // the size of the messages in their overflows
 	canOverflow   bool                // a subscription that can overflow has received a message
@@ -177,6 +179,7 @@ func (o *outbox) shrink() {
 	if cap(o.chunks) > maxIdleCapacity {
 		o.chunks = nil
 	}
+	o.expiring = nil
 	if len(o.autoAcks) == 0 && cap(o.autoAcks) > maxIdleCapacity {
 		o.autoAcks = nil
 	}
@@ -216,6 +219,7 @@ func (o *outbox) discard() {
 		o.pulledBytes -= c.pulledBytes
 	}
 	o.chunks = nil
+	o.expiring = nil
 	o.bytesAppended = o.bytesPassedToWriter
 	n := 0
 	for n < len(o.autoAcks) && o.autoAcks[n].endOffset <= o.bytesPassedToWriter {

@@ -42,10 +42,13 @@ func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string
 }
 
 // parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. When the queue
-// is later looked up, a warning is reported for each argument that is not in effect. destination names the queue; if it
-// is empty, the destination header of f is used.
+// is later looked up, an argument that is not in effect causes a warning, or an error if it would keep more messages.
+// destination names the queue; if it is empty, the destination header of f is used.
 func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queue.ArgumentsRequest, error) {
-	if route.Binding != nil || route.IsSessionQueue || !headers.HasQueueArguments(f) {
+	if route.IsSessionQueue {
+		return nil, headers.CheckSessionQueueArguments(f, &c.env.Queues)
+	}
+	if route.Binding != nil || !headers.HasQueueArguments(f) {
 		return nil, nil
 	}
 	if destination == "" {
@@ -79,6 +82,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	}
 	// A consumer's x-max-priority also applies to an existing queue, unless a setting overrides it.
 	canRaiseMaxPriority := f.Command == frame.Subscribe && resolve.QueueSettingFor(&c.env.Queues, route.Channel).MaxPriority == 0
+	request.Check = headers.NewRetentionCheck(f, wanted)
 	request.OnQueueFound = func(inEffect queue.Arguments) {
 		if canRaiseMaxPriority {
 			inEffect.MaxPriority = max(inEffect.MaxPriority, wanted.MaxPriority)
@@ -92,6 +96,16 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		}
 	}
 	return request, nil
+}
+
+// checkDurableTTL refuses a SUBSCRIBE whose x-message-ttl is longer than store.durable_max_age, if that applies to it.
+func (c *Conn) checkDurableTTL(f *frame.Frame, route *router.Route, scope compat.Scope) error {
+	isOnOrdinaryTopic := scope == compat.SubscribeDurable && route.Pattern == router.Events &&
+		!slices.ContainsFunc(c.env.StoredTopics, func(stored string) bool { return router.Covers(stored, route.Subject) })
+	if !isOnOrdinaryTopic && scope != compat.SubscribeVirtualTopic {
+		return nil
+	}
+	return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: c.env.DurableMaxAge})
 }
 
 // parseDeadLetterTarget returns the channel of the queue that f names for the dead letters of source, or "" if it names

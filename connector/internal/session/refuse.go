@@ -78,10 +78,15 @@ func (c *Conn) failReservedFrame(slot uint64, err error) error {
 		c.completeReceipt(slot, err)
 		return errAlreadyFailed
 	}
+	c.cancelReceipt(slot)
+	return err
+}
+
+// cancelReceipt completes a receipt slot without sending a frame.
+func (c *Conn) cancelReceipt(slot uint64) {
 	c.mu.Lock()
 	s := c.receipts.find(slot)
 	s.receiptID, s.afterReceipt = "", nil
 	c.mu.Unlock()
 	c.completeReceipt(slot, nil)
-	return err
 }

@@ -65,7 +65,13 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	if h != nil && c.env.Dialect == headers.RabbitMQ && c.nats == nil && c.env.Router.IsBareQueue(string(h.Value)) {
 		h.Value = append([]byte("/reply-queue/"), h.Value...)
 	}
-	if h == nil || !isReplyDestination(h.Value) {
+	if h == nil {
+		return nil
+	}
+	if !isReplyDestination(h.Value) {
+		if err := c.env.Router.CheckNearMiss(string(h.Value)); err != nil { // Otherwise the responder would get the ERROR.
+			return clienterr.Newf("in header reply-to, %v", err)
+		}
 		return nil
 	}
 	route, err := c.env.Router.Parse(string(h.Value), router.Send)
@@ -184,7 +190,7 @@ func (s *liveSubscription) acceptReply(headersAndBody []byte, isBufferShared boo
 		c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
 		return false
 	}
-	s.enqueueOrHold(headersAndBody, isBufferShared, "")
+	s.enqueueOrHold(&liveMessage{headersAndBody: headersAndBody, isShared: isBufferShared})
 	return true
 }
 

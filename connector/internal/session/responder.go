@@ -50,7 +50,7 @@ func (s *liveSubscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason
 		}
 	}
 	if s.nats != nil {
-		s.enqueueMessage(req.AppendFrameTail(make([]byte, 0, req.Size()), replyTo), false, "")
+		s.enqueueMessage(&liveMessage{headersAndBody: req.AppendFrameTail(make([]byte, 0, req.Size()), replyTo)})
 		return ""
 	}
 	if s.mode != ackAuto {

@@ -252,6 +252,9 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 		if err := headers.CheckDestination(destination, &route, headers.SendScope(&route), c.warn); err != nil {
 			return route, err
 		}
+		if err := c.parser().CheckDeclared(&route); err != nil {
+			return route, err
+		}
 		if !c.env.Router.HasAutoType(destination) {
 			c.routeCache.add(destination, route)
 		}

@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -118,6 +119,9 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := headers.CheckDestination(destination, &route, scope, c.warn); err != nil {
 		return nil, 0, err
 	}
+	if err := c.checkDurableTTL(f, &route, scope); err != nil {
+		return nil, 0, err
+	}
 	c.warnIfNoDeadLettersArrive(&route, destination)
 	c.suggestSessionQueues(&route, scope)
 	s := c.newSubscription(scope, key, route, string(destination))
@@ -202,7 +206,7 @@ func (c *Conn) startSubscription(f *frame.Frame, subs []*subscription, scope com
 	}
 	switch s := subs[0]; scope {
 	case compat.SubscribeTopic:
-		return c.subscribeTopics(f, subs)
+		return c.subscribeTopicsOrNamedQueue(f, subs)
 	case compat.SubscribeUser:
 		return c.subscribeUser(f, s.live)
 	case compat.SubscribeResponder:
@@ -302,7 +306,6 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 			return err
 		}
 	}
-	headers.WarnIfSharedWithAcks(f, c.warnAboutHeader(f))
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
@@ -373,6 +376,10 @@ func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull p
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
 	pull, err := openPull(req)
+	if errors.Is(err, errStayLive) {
+		c.cancelReceipt(receiptSlot)
+		return err
+	}
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}

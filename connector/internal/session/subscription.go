@@ -215,6 +215,9 @@ func (s *subscription) closeBackend() {
 		s.live.unsubscribe()
 	case s.stored.pull != nil: // The wildcard of a queueList has none.
 		s.stored.stopPull()
+		if s.durableID().Naming == headers.NamedQueueNaming {
+			s.consumer.leaveNamedQueue()
+		}
 	}
 }
 

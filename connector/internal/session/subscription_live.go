@@ -38,7 +38,18 @@ type liveSubscription struct {
 	replacedBy *liveSubscription
 }
 
-var _ topic.GapReceiver = (*liveSubscription)(nil)
+var (
+	_ topic.GapReceiver    = (*liveSubscription)(nil)
+	_ topic.ExpiryReceiver = (*liveSubscription)(nil)
+)
+
+// liveMessage is a message for a liveSubscription.
+type liveMessage struct {
+	headersAndBody  []byte // the encoded MESSAGE frame from the destination header onward; must not be modified
+	isShared        bool   // other subscriptions use the same headersAndBody, and it may be retained
+	senderConnID    string
+	expiresAtMillis int64 // 0 if the message does not expire
+}
 
 // startDelivery lets messages flow once the RECEIPT of the SUBSCRIBE is in the outbox. The caller holds conn.mu.
 func (s *liveSubscription) startDelivery() {
@@ -52,12 +63,17 @@ func (s *liveSubscription) startDelivery() {
 
 // DeliverTopic implements topic.Receiver.
 func (s *liveSubscription) DeliverTopic(headersAndBody []byte, isBufferShared bool, senderConnID string) (accepted bool) {
+	return s.DeliverExpiring(headersAndBody, isBufferShared, senderConnID, 0)
+}
+
+// DeliverExpiring implements topic.ExpiryReceiver.
+func (s *liveSubscription) DeliverExpiring(headersAndBody []byte, isBufferShared bool, senderConnID string, expiresAtMillis int64) (accepted bool) {
 	defer s.recoverPanic()
 	c := s.conn
 	if s.noLocal && senderConnID == c.id {
 		return true
 	}
-	queued, dropped, shouldWakeWriter := s.acceptTopicMessage(headersAndBody, isBufferShared, senderConnID)
+	queued, dropped, shouldWakeWriter := s.acceptTopicMessage(&liveMessage{headersAndBody, isBufferShared, senderConnID, expiresAtMillis})
 	if shouldWakeWriter {
 		c.wakeWriter()
 	}
@@ -69,7 +85,7 @@ func (s *liveSubscription) DeliverTopic(headersAndBody []byte, isBufferShared bo
 
 // acceptTopicMessage queues a topic message or applies the slow-consumer policy. If shouldWakeWriter is true, the
 // caller must wake the writer.
-func (s *liveSubscription) acceptTopicMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) (queued, dropped, shouldWakeWriter bool) {
+func (s *liveSubscription) acceptTopicMessage(m *liveMessage) (queued, dropped, shouldWakeWriter bool) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,38 +96,39 @@ func (s *liveSubscription) acceptTopicMessage(headersAndBody []byte, isBufferSha
 		return false, false, false
 	}
 	if s.canOverflow() {
-		if c.outbox.canOverflow = true; s.mustOverflow(len(headersAndBody)) {
-			return s.pushOverflow(headersAndBody, isBufferShared), false, false
+		if c.outbox.canOverflow = true; s.mustOverflow(len(m.headersAndBody)) {
+			return s.pushOverflow(m), false, false
 		}
-	} else if s.exceedsPendingLimit(len(headersAndBody)) {
+	} else if s.exceedsPendingLimit(len(m.headersAndBody)) {
 		closed := s.applySlowConsumerPolicy(1, errSlowConsumer, "limits.pending_bytes")
 		return false, !closed, closed
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
 	wasEmpty := c.outbox.isEmpty()
-	isHeld := s.enqueueOrHold(headersAndBody, isBufferShared, senderConnID)
+	isHeld := s.enqueueOrHold(m)
 	return true, false, wasEmpty && !isHeld && !s.awaitsReceipt
 }
 
 // enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
 // framesBeforeReceipt instead. The caller holds conn.mu.
-func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
+func (s *liveSubscription) enqueueMessage(m *liveMessage) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.addToAckWindow(headersAndBody)
-		s.keepForRedelivery(headersAndBody, isBufferShared, senderConnID)
+		s.addToAckWindow(m.headersAndBody)
+		s.keepForRedelivery(m)
 	}
-	headersAndBody = c.restoreOwnReplyTo(headersAndBody)
+	headersAndBody := c.restoreOwnReplyTo(m.headersAndBody)
 	if s.awaitsReceipt {
 		s.frameCountBeforeReceipt++
-		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)
+		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, m.senderConnID), headersAndBody...)
 		return
 	}
+	start := c.outbox.bytesAppended
 	switch {
-	case !isBufferShared:
-		c.outbox.commit(frame.Message, 1, s.appendToOutbox(headersAndBody, senderConnID))
+	case !m.isShared:
+		c.outbox.commit(frame.Message, 1, s.appendToOutbox(headersAndBody, m.senderConnID))
 	case s.nats == nil:
-		c.outbox.commit(frame.Message, 1, s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()), senderConnID))
+		c.outbox.commit(frame.Message, 1, s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()), m.senderConnID))
 		c.outbox.appendShared(headersAndBody)
 	default:
 		if head, body, ok := s.appendNATSHead(c.outbox.buffer(s.maxDeliveryHeadersSize()), headersAndBody); ok {
@@ -120,6 +137,7 @@ func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared 
 			c.outbox.appendShared(natsLineEnd)
 		}
 	}
+	s.trackExpiry(start, m.expiresAtMillis)
 }
 
 // mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
@@ -129,24 +147,25 @@ func (s *liveSubscription) mustHoldMessage() bool {
 
 // enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
 // waits in the backlog instead. The caller holds conn.mu and has checked limits.pending_bytes.
-func (s *liveSubscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool, senderConnID string) (isHeld bool) {
+func (s *liveSubscription) enqueueOrHold(m *liveMessage) (isHeld bool) {
 	if !s.mustHoldMessage() {
-		s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
+		s.enqueueMessage(m)
 		return false
 	}
-	m := s.newWaitingMessage(headersAndBody, isBufferShared, senderConnID)
-	s.backlog.push(m)
-	s.conn.outbox.heldBytes += m.size
+	waiting := s.newWaitingMessage(m)
+	s.backlog.push(waiting)
+	s.conn.outbox.heldBytes += waiting.size
 	return true
 }
 
 // newWaitingMessage returns a message that stays valid after the delivery callback has returned.
-func (s *liveSubscription) newWaitingMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) *waitingMessage {
-	if !isBufferShared {
-		headersAndBody = bytes.Clone(headersAndBody)
+func (s *liveSubscription) newWaitingMessage(m *liveMessage) *waitingMessage {
+	size := len(m.headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
+	waiting := &waitingMessage{liveMessage: *m, size: size}
+	if !m.isShared {
+		waiting.headersAndBody = bytes.Clone(m.headersAndBody)
 	}
-	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
-	return &waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size}
+	return waiting
 }
 
 // releaseBacklog moves as many waiting messages to the outbox as the prefetch allows. The caller holds conn.mu.
@@ -155,8 +174,10 @@ func (s *liveSubscription) releaseBacklog() {
 	for !s.backlog.isEmpty() && (s.prefetch == 0 || s.freePrefetch() > 0) && !c.closing.Load() && !c.outbox.closed {
 		m := s.backlog.pop()
 		c.outbox.heldBytes -= m.size
-		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
-		c.wakeWriter()
+		if !c.dropIfExpired(m.expiresAtMillis) {
+			s.enqueueMessage(&m.liveMessage)
+			c.wakeWriter()
+		}
 	}
 	if s.overflow != nil {
 		c.wakeWriter()
@@ -248,11 +269,9 @@ func (s *liveSubscription) unsubscribe() {
 
 // waitingMessage is a live message that waits for room in a subscription's window.
 type waitingMessage struct {
-	headersAndBody []byte // the encoded MESSAGE frame from the destination header onward; must not be modified
-	isShared       bool   // other subscriptions use the same headersAndBody
-	senderConnID   string
-	size           int // the bytes that the message counts toward the connection's limit
-	next           *waitingMessage
+	liveMessage
+	size int // the bytes that the message counts toward the connection's limit
+	next *waitingMessage
 }
 
 // waitingMessageOverheadBytes is the memory that a waitingMessage needs in addition to its frame.

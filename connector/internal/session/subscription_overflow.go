@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/overflow"
 )
 
 // This file connects a live subscription to package overflow. A topic message that does not fit into the outbox goes to
@@ -32,7 +34,7 @@ func (s *liveSubscription) mustOverflow(size int) bool {
 }
 
 // pushOverflow adds a message to the overflow, or closes the connection if there is no room. The caller holds conn.mu.
-func (s *liveSubscription) pushOverflow(headersAndBody []byte, isBufferShared bool) (queued bool) {
+func (s *liveSubscription) pushOverflow(m *liveMessage) (queued bool) {
 	c := s.conn
 	if s.overflow == nil {
 		var logKey any = s
@@ -45,11 +47,11 @@ func (s *liveSubscription) pushOverflow(headersAndBody []byte, isBufferShared bo
 		c.outbox.overflowing = append(c.outbox.overflowing, s)
 		c.wakeWriter()
 	}
-	if !s.overflow.Push(headersAndBody, isBufferShared) {
+	if !s.overflow.Push(overflow.Message{Data: m.headersAndBody, ExpiresAtMillis: m.expiresAtMillis}, m.isShared) {
 		s.evictLocked()
 		return false
 	}
-	s.addOverflowBytes(len(headersAndBody))
+	s.addOverflowBytes(len(m.headersAndBody))
 	return true
 }
 
@@ -107,8 +109,10 @@ func (s *liveSubscription) readOverflow() {
 		return
 	}
 	for _, m := range messages {
-		s.addOverflowBytes(-len(m))
-		s.enqueueOrHold(m, false, "")
+		s.addOverflowBytes(-len(m.Data))
+		if !c.dropIfExpired(m.ExpiresAtMillis) {
+			s.enqueueOrHold(&liveMessage{headersAndBody: m.Data, expiresAtMillis: m.ExpiresAtMillis})
+		}
 	}
 	if s.overflowBytes == 0 {
 		s.closeOverflow()
@@ -124,7 +128,10 @@ func (s *liveSubscription) StalledFor() time.Duration {
 	if o, limit := &c.outbox, int(c.env.Limits.PendingBytes); o.bufferedBytes()-max(o.pulledBytes-limit/2, 0)+o.overflowBytes <= limit {
 		return 0
 	}
-	return c.stalls.TimeSinceRead(c.netConn, time.Now(), c.outbox.bytesWritten)
+	// TCP reveals a slow reader only in large steps, so its acks count too.
+	now := time.Now()
+	ackCount := c.traffic.framesReceived[frame.Ack].Load() + c.traffic.framesReceived[frame.Nack].Load()
+	return min(c.stalls.TimeSinceRead(c.netConn, now, c.outbox.bytesWritten), c.stalls.TimeSinceAck(now, ackCount))
 }
 
 // Evict implements overflow.Subscriber.

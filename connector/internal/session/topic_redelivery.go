@@ -18,10 +18,10 @@ type keptMessage struct {
 
 // keepForRedelivery keeps a copy of the subscription's next message, unless the connection keeps too much already. The
 // copies do not make the client a slow consumer.
-func (s *liveSubscription) keepForRedelivery(headersAndBody []byte, isBufferShared bool, senderConnID string) {
+func (s *liveSubscription) keepForRedelivery(next *liveMessage) {
 	c := s.conn
-	if c.env.RedeliverTopics && s.route.Pattern == router.Events && c.outbox.keptBytes+len(headersAndBody) <= int(c.env.Limits.PendingBytes)/4 {
-		m := s.newWaitingMessage(headersAndBody, isBufferShared, senderConnID)
+	if c.env.RedeliverTopics && s.route.Pattern == router.Events && c.outbox.keptBytes+len(next.headersAndBody) <= int(c.env.Limits.PendingBytes)/4 {
+		m := s.newWaitingMessage(next)
 		s.keptMessages = append(s.keptMessages, keptMessage{s.lastMsgNum + 1, m})
 		c.outbox.keptBytes += m.size
 	}
@@ -47,11 +47,11 @@ func (s *liveSubscription) settleKept(ack ackRequest) {
 	s.removeKept(start, end)
 	for _, m := range nacked {
 		switch {
-		case s.isClosedLocked():
+		case s.isClosedLocked(), s.conn.dropIfExpired(m.expiresAtMillis):
 		case s.exceedsPendingLimit(m.size):
 			s.applySlowConsumerPolicy(1, errSlowConsumer, "limits.pending_bytes")
 		default:
-			s.enqueueMessage(markRedelivered(m.headersAndBody), false, m.senderConnID)
+			s.enqueueMessage(&liveMessage{markRedelivered(m.headersAndBody), false, m.senderConnID, m.expiresAtMillis})
 		}
 		s.conn.wakeWriter()
 	}

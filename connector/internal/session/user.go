@@ -53,7 +53,8 @@ func (c *Conn) DeliverToUser(m *topic.UserMessage) (acceptedCount int) {
 		if r.deliveryOpts.Selector != nil && r.sub.IsClosed() {
 			continue // Do not spend time on the selectors of a connection that is closing.
 		}
-		if headersAndBody, shared := m.EncodeFrameTail(r.deliveryOpts, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
+		headersAndBody, shared := m.EncodeFrameTail(r.deliveryOpts, r.viaTopic)
+		if headersAndBody != nil && r.sub.DeliverExpiring(headersAndBody, shared, m.Origin, m.ExpiresAtMillis()) {
 			acceptedCount++
 		}
 	}

@@ -2,7 +2,6 @@ package session
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -44,11 +43,11 @@ func (c *Conn) warnIfUnprefixed(destination []byte) {
 	}
 }
 
-// warnIfUndeclared records a warning if a RabbitMQ client sends to an exchange that is neither built in nor declared.
+// warnIfUndeclared records a warning if a RabbitMQ client sends to an exchange that is neither built in nor declared,
+// and the settings accept that.
 func (c *Conn) warnIfUndeclared(route router.Route, destination []byte) {
-	name, _, isExchange := router.ExchangeOf(route)
-	if isExchange && c.env.Dialect == headers.RabbitMQ && c.env.Exchanges[name] == nil && !strings.HasPrefix(router.LocalName(name), "amq.") {
-		c.warn(compat.UndeclaredExchange, nil, destination)
+	if c.env.Router.AcceptsUnknownNames() && c.parser().IsUndeclared(&route) {
+		c.warn(compat.AcceptedUndeclaredExchange, nil, destination)
 	}
 }
 

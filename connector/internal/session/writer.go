@@ -29,11 +29,14 @@ func (c *Conn) writeOutbox() (isFinished bool) {
 		c.mu.Lock()
 		c.refillOutbox()
 		burst, closed, heartbeatInterval := c.outbox.takeBurst(), c.outbox.closed, c.heartbeatInterval
+		if burst != nil {
+			c.cutExpiredFrames(burst)
+		}
 		c.mu.Unlock()
 		if burst == nil {
 			return closed || !c.keepAlive(heartbeatInterval)
 		}
-		if !c.write(burst.buffers) {
+		if len(burst.buffers) > 0 && !c.write(burst.buffers) {
 			return true
 		}
 		c.afterWrite(burst, c.lastWriteAt)

@@ -121,6 +121,7 @@ const (
 type StallDetector struct {
 	writeTimer          stallTimer // how long the client has not read any output
 	readTimer           stallTimer // how long the client has not sent any data
+	ackTimer            stallTimer // how long the client has not acked a message
 	bytesWrittenAtPause uint64     // Output.BytesWritten when publishers were last paused
 }
 
@@ -150,6 +151,11 @@ func (d *StallDetector) HasWorkerStalled(nc net.Conn, now time.Time, bytesWritte
 // TimeSinceRead returns how long the client of nc has not accepted any output.
 func (d *StallDetector) TimeSinceRead(nc net.Conn, now time.Time, bytesWritten uint64) time.Duration {
 	return d.writeTimer.observe(bytesWritten-uint64(listen.UnackedTCPBytes(nc)), now)
+}
+
+// TimeSinceAck returns how long the number of the client's acks has been ackCount.
+func (d *StallDetector) TimeSinceAck(now time.Time, ackCount uint64) time.Duration {
+	return d.ackTimer.observe(ackCount, now)
 }
 
 // StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0. It returns 0

@@ -29,7 +29,7 @@ func TestMigrationPages(t *testing.T) {
 	for broker, ignoredPrefixes := range map[string][]string{
 		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send
 		// those headers, so its migration page need not mention them.
-		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue", "prefetch-count", "user-id"},
+		judges.ActiveMQ: {"x-", "durable", "auto-delete", "exclusive", "requeue", "prefetch-count", "user-id"},
 		judges.RabbitMQ: {"activemq.", "JMS", "AMQ_"},
 	} {
 		text, err := os.ReadFile("../../../docs/migrate/" + broker + ".md")

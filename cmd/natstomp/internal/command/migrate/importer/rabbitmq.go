@@ -200,6 +200,7 @@ func (t *translation) translateExchanges(h *virtualHost) {
 		case x.node != nil && x.kind == "headers": // A STOMP subscriber has no header conditions.
 			t.addToList(x.node, "destinations.exchanges", name, exchangeEntry{Name: name, Type: "fanout"})
 		case x.node != nil:
+			t.addToList(x.node, "destinations.exchanges", name, exchangeEntry{Name: name, Type: "topic"})
 			t.reportSetting(x.node, "natstomp lacks the type of the exchange, so it works like a topic exchange.")
 		}
 	}

@@ -113,8 +113,6 @@ type permission struct {
 }
 
 func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicExchange *node) {
-	t.reportAccess(nil, "In natstomp, exchanges need no declaration. A user who may use all exchanges can therefore also "+
-		"use those that the definitions omit, such as RabbitMQ's internal exchanges.")
 	hasDefaultTopics := topicExchange == nil || topicExchange.use().value == "amq.topic"
 	if !hasDefaultTopics {
 		t.reportAccess(topicExchange, "In natstomp, /topic is always amq.topic, so no permission for topics is granted.")

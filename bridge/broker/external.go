@@ -57,6 +57,8 @@ func (b *Broker) startExternal() error {
 type externalNATS struct {
 	cfg      Config
 	settings natscontext.Settings // from the NATS CLI context, if there is one
+	// placedReplicas is the highest replica count whose probe has succeeded. See Broker.findReplicaCount.
+	placedReplicas int
 }
 
 func newExternalNATS(cfg Config) (e *externalNATS, err error) {

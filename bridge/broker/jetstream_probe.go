@@ -78,15 +78,22 @@ func (b *Broker) probeExternal(ctx context.Context) (replicas int, err error) {
 	return b.chooseReplicaCount(ctx)
 }
 
-// chooseReplicaCount returns the value of nats.replicas, or for "auto" the result of findReplicaCount.
+// chooseReplicaCount returns the value of nats.replicas. For "auto" it returns how many replicas NATS can hold.
+//
+// A server that is down, a full disk and an exhausted quota do not lower the count. NATS then refuses new streams until
+// the problem is solved, and the existing streams keep working.
 func (b *Broker) chooseReplicaCount(ctx context.Context) (int, error) {
 	if b.cfg.Replicas != "auto" {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
 	deadline := time.Now().Add(replicaPlacementTimeout)
 	for {
-		replicas, limit, err := b.findReplicaCount(ctx, 1)
+		replicas, limit, err := b.findReplicaCount(ctx)
+		refusal, isRefused := errors.AsType[*jetstream.APIError](err)
 		switch {
+		case isRefused && refusal.ErrorCode != errCodeNoLeader:
+			b.log.Warn("NATS refuses new streams at the moment", "replicas", replicas, "err", err)
+			return replicas, nil
 		case err != nil:
 			return 0, fmt.Errorf("%w: nats.replicas: %s", ErrNotReady, err.Error())
 		case limit == nil:
@@ -103,25 +110,26 @@ func (b *Broker) chooseReplicaCount(ctx context.Context) (int, error) {
 	}
 }
 
-// UpdateReplicas raises the result of Replicas if nats.replicas is "auto" and external NATS has grown. Call it
-// periodically, from one goroutine, after ProbeJetStream has succeeded.
+// UpdateReplicas adjusts the result of Replicas if nats.replicas is "auto", and external NATS has grown or has stopped
+// refusing new streams. Call it periodically, from one goroutine, after ProbeJetStream has succeeded.
 func (b *Broker) UpdateReplicas(ctx context.Context) error {
 	if !b.IsExternal() || b.cfg.Replicas != "auto" {
 		return nil
 	}
-	replicas, _, err := b.findReplicaCount(ctx, b.Replicas())
+	ctx, cancel := context.WithTimeout(ctx, replicaPlacementTimeout)
+	defer cancel()
+	replicas, _, err := b.findReplicaCount(ctx)
 	if err == nil {
 		b.replicaCount.Store(int32(replicas))
 	}
 	return err
 }
 
-// findReplicaCount returns how many replicas external NATS can hold, from minReplicas to defaultClusterReplicas. If a
-// cluster cannot hold more, limit is the reason.
-//
-// A server that is down, a full disk and an exhausted quota do not lower the count. NATS then refuses new streams until
-// the problem is solved, and the existing streams keep working.
-func (b *Broker) findReplicaCount(ctx context.Context, minReplicas int) (replicas int, limit, err error) {
+// findReplicaCount returns how many replicas external NATS can hold, up to defaultClusterReplicas. It never returns
+// fewer than NATS has placed before. If a cluster cannot hold more, limit is the reason. With an error, replicas is the
+// count whose probe has failed.
+func (b *Broker) findReplicaCount(ctx context.Context) (replicas int, limit, err error) {
+	minReplicas := max(b.external.placedReplicas, 1)
 	if b.isStandalone() {
 		return minReplicas, nil, nil
 	}
@@ -130,14 +138,12 @@ func (b *Broker) findReplicaCount(ctx context.Context, minReplicas int) (replica
 		refusal, isRefused := errors.AsType[*jetstream.APIError](err)
 		switch {
 		case err == nil:
+			b.external.placedReplicas = replicas
 			return replicas, limit, nil
-		case !isRefused || refusal.ErrorCode == errCodeNoLeader:
-			return 0, nil, err
-		case refusal.ErrorCode == errCodeReplicasNotSupported:
+		case isRefused && refusal.ErrorCode == errCodeReplicasNotSupported:
 			return minReplicas, nil, nil
-		case !isReplicaLimit(refusal):
-			b.log.Warn("NATS refuses new streams at the moment", "replicas", replicas, "err", err)
-			return replicas, nil, nil
+		case !isRefused || !isReplicaLimit(refusal):
+			return replicas, nil, err
 		}
 		limit = err
 	}

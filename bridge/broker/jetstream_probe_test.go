@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -128,18 +129,26 @@ func TestAutoReplicas(t *testing.T) {
 		c := startNATSCluster(t, `unique_tag: "az:"`, `server_tags: ["az:a"]`, `server_tags: ["az:a"]`, `server_tags: ["az:b"]`)
 		expectReplicas(t, connectUntilReady(t, c.servers[0], nil), 2)
 	})
-	t.Run("the account has no stream left", func(t *testing.T) {
+	t.Run("two servers, and the account has no stream left", func(t *testing.T) {
 		t.Parallel()
 		const account = "accounts { A { jetstream { max_mem: 0, max_streams: 1 }, users: [{user: u, password: p}] } }"
-		c := startNATSCluster(t, "", account, account, account)
+		c := startNATSCluster(t, "", account, account)
 		login := func(cfg *broker.Config) { cfg.User, cfg.Password = "u", "p" }
 		first := connectUntilReady(t, c.servers[0], login)
 		poll.Until(t, func() error {
 			_, err := first.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
 			return err
 		})
-		expectReplicas(t, first, 3)
-		expectReplicas(t, connectUntilReady(t, c.servers[0], login), 3)
+		if err := first.UpdateReplicas(t.Context()); err == nil {
+			t.Error("the probe has succeeded")
+		}
+		expectReplicas(t, first, 2)
+		second := connectUntilReady(t, c.servers[0], login)
+		expectReplicas(t, second, 3)
+		if err := errors.Join(first.JS.DeleteStream(t.Context(), "S"), second.UpdateReplicas(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		expectReplicas(t, second, 2)
 	})
 	for accountTier, want := range map[string]int{"R1": 1, "R3": 3} {
 		t.Run("only the tier "+accountTier, func(t *testing.T) {

@@ -44,7 +44,7 @@ func (in *installation) config(settings, code string) connector.Config {
 		in.t.Fatal(err)
 	}
 	cfg := rig.Config(in.dir)
-	cfg.Queues, cfg.Store, cfg.ConfirmDrop = loaded.Queues, loaded.Store, code
+	cfg.Queues, cfg.Store, cfg.Limits, cfg.ConfirmDrop = loaded.Queues, loaded.Store, loaded.Limits, code
 	cfg.Destinations.StoredTopics = []string{"/topic/stored"}
 	cfg.Destinations.DurableTopics = []string{"/topic/>"}
 	cfg.NATS.URL, cfg.NATS.Embedded.Listen, cfg.Listeners.Admin.Address = in.natsURL, "127.0.0.1:0", "127.0.0.1:0"
@@ -259,5 +259,30 @@ func TestNewMaxAgeAndDelayedMessage(t *testing.T) {
 		srv.sendTo("/queue/a", 2, "x-delay", "60000")
 		srv.Stop()
 		in.expectRefusal("queues: {settings: [{queue: a, max_age: 1h}]}", "", 1)
+	})
+}
+
+// TestNewLimitsOfHeldTopics has one stored topic with a durable subscription, and one without. The default age limit
+// and the size limit delete only the messages of the second.
+func TestNewLimitsOfHeldTopics(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		in := newInstallation(t, false)
+		srv := in.start("store: {max_age: 0}", "")
+		subscriber := srv.dial()
+		subscriber.subscribe("/topic-store/held", "client", "durable-subscription-name", "d")
+		subscriber.SendWithReceipt("DISCONNECT")
+		_ = subscriber.Close()
+		srv.sendTo("/topic-store/held", 3)
+		srv.sendTo("/topic-store/free", 2)
+		srv.Stop()
+		time.Sleep(8 * 24 * time.Hour)
+		in.expectRefusal("store: {max_age: 7d}", "", 5)
+		in.expectRefusal("{limits: {body: 100B}, store: {max_age: 0, max_bytes: 100B}}", "", 2)
+		srv = in.start("", in.expectRefusal("", "", 2))
+		time.Sleep(time.Minute)
+		in.expectStored(srv, "STORE", 3)
+		srv.Stop()
+		in.expectStored(in.start("queues: {expires: 1h}", ""), "STORE", 3)
 	})
 }

@@ -34,21 +34,34 @@ func (m *Manager) FindLosses(ctx context.Context, info *jetstream.StreamInfo, pr
 	if loss.Count, err = stream.CountExcess(ctx, m.cfg.Broker, info, limits.MaxMsgsPerSubject); err != nil {
 		return nil, err
 	}
-	if stream.IsLower(limits.MaxAge, info.Config.MaxAge) {
+	isAutoAge, currentAge := m.cfg.Store.MaxAge == config.AutoAge, info.Config.MaxAge
+	if isAutoAge {
+		currentAge += heldAge(&info.Config)
+	}
+	if stream.IsLower(limits.MaxAge, currentAge) {
 		firstSeqs := make(map[string]uint64)
 		for _, subject := range info.Config.Subjects {
 			firstSeqs[subject] = 1
 		}
 		delete(firstSeqs, stream.DedupMarkerSubject(s.name, ">"))
 		count, err := m.countOlder(ctx, info, firstSeqs, limits.MaxAge)
+		if err == nil && isAutoAge { // This limit spares the messages that a subscription needs.
+			var neededCount uint64
+			neededCount, err = m.countNeeded(ctx, info, limits.MaxAge)
+			count -= min(count, neededCount)
+		}
 		if err != nil {
 			return nil, err
 		}
 		loss = larger(loss, stream.Loss{Place: place, Limit: "store.max_age", Count: count})
 	}
 	excessBytes := int64(info.State.Bytes) - limits.MaxBytes
-	if limits.Discard == jetstream.DiscardOld && stream.IsLower(limits.MaxBytes, info.Config.MaxBytes) && excessBytes > 0 {
-		count := 1 + uint64(excessBytes-1)/(info.State.Bytes/info.State.Msgs)
+	if stream.IsLower(limits.MaxBytes, info.Config.MaxBytes) && excessBytes > 0 {
+		neededCount, err := m.countNeeded(ctx, info, 0)
+		if err != nil {
+			return nil, err
+		}
+		count := min(1+uint64(excessBytes-1)/(info.State.Bytes/info.State.Msgs), info.State.Msgs-neededCount)
 		loss = larger(loss, stream.Loss{Place: place, Limit: "store.max_bytes, estimated from their average size", Count: count})
 	}
 	return []stream.Loss{loss}, nil
@@ -68,8 +81,18 @@ func (m *Manager) findDurableLosses(ctx context.Context, info *jetstream.StreamI
 	if !stream.IsLower(maxAge, previous.DurableMaxAge) {
 		return nil, nil
 	}
+	count, err := m.countNeeded(ctx, info, maxAge)
+	return []stream.Loss{{Place: "durable subscriptions", Limit: "store.durable_max_age", Count: count}}, err
+}
+
+// countNeeded returns the number of messages that are older than minAge, and that a durable subscription has yet to
+// acknowledge. It includes the acked messages above an unacked one.
+func (m *Manager) countNeeded(ctx context.Context, info *jetstream.StreamInfo, minAge time.Duration) (uint64, error) {
 	firstSeqs := make(map[string]uint64)
 	err := m.cfg.Broker.ForEachConsumer(ctx, info.Config.Name, func(c *jetstream.ConsumerInfo) {
+		if !isDurableConsumer(c.Name) {
+			return
+		}
 		firstSeq := c.AckFloor.Stream + 1
 		if c.NumAckPending == 0 {
 			firstSeq = c.Delivered.Stream + 1
@@ -81,10 +104,9 @@ func (m *Manager) findDurableLosses(ctx context.Context, info *jetstream.StreamI
 		}
 	})
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	count, err := m.countOlder(ctx, info, firstSeqs, maxAge)
-	return []stream.Loss{{Place: "durable subscriptions", Limit: "store.durable_max_age", Count: count}}, err
+	return m.countOlder(ctx, info, firstSeqs, minAge)
 }
 
 // countOlder returns the number of messages that are older than maxAge, and match a subject filter of firstSeqs from

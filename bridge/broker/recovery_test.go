@@ -35,13 +35,12 @@ func TestBlockWithoutKey(t *testing.T) {
 		return err
 	})
 	must(t, os.WriteFile(filepath.Join(streamDir(cfg, "S"), "msgs", "2.blk"), nil, 0o600))
-	runAndCrash(t, cfg, func(js jetstream.JetStream) error {
-		s, err := js.Stream(t.Context(), "S")
-		if err == nil {
-			_, err = s.GetMsg(t.Context(), 1)
-		}
-		return err
-	})
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
+	s, err := b.JS.Stream(t.Context(), "S")
+	must(t, err)
+	_, err = s.GetMsg(t.Context(), 1)
+	must(t, err)
 }
 
 // TestFailedCreationOfBlockIsNoticed empties a stream whose next block cannot be created. The server stops the stream

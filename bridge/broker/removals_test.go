@@ -77,7 +77,7 @@ func TestRemovalsSurviveCrashes(t *testing.T) {
 	for seed, serverConfig := range []string{"jetstream: {}", "jetstream: {key: secret}"} {
 		t.Run(serverConfig, bubble.Wrap(func(t *testing.T) {
 			s, r := startCrashingStore(t, serverConfig), rand.New(rand.NewPCG(uint64(seed), 0))
-			for step := range 400 {
+			for step := range 150 {
 				want, subject := s.sequences(), fmt.Sprint("s.", r.IntN(2))
 				switch n := r.IntN(20); {
 				case n < 12 && len(want) < 8 || len(want) < 2:

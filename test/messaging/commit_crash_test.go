@@ -200,6 +200,15 @@ func TestCrashAfterRemovingMessages(t *testing.T) {
 		}},
 		"move": {destination: "/queue/q", want: []string{"old"}, remove: func(p *process, c *rig.Client) {
 			removeBehindOldMessage(p, c, "move", `{"to":"other","ids":[%q]}`)
+			rig.WaitForRedo(p.t, p.js) // Otherwise the recovery would remove the messages again.
+		}},
+		"subscription purge": {destination: "/topic/a", remove: func(p *process, c *rig.Client) {
+			c.Subscribe("s", "/topic/a", subscribeHeaders("/topic/a")...)
+			c.SendWithReceipt("DISCONNECT")
+			rig.Connect(p.t, p.TCPAddr).PublishWithReceipt("/topic/a", "purged")
+			var list struct{ Subscriptions []struct{ ID string } }
+			callAdminAPI(p.t, p.AdminAddr, http.MethodGet, "subscriptions", "", &list)
+			p.call(http.MethodPost, "subscriptions/"+list.Subscriptions[0].ID+"/purge", "")
 		}},
 		"x-max-length": {destination: "/queue/q", mayReturn: true, remove: func(p *process, c *rig.Client) { dropAndConsume(p, c, "x-max-length", "1") }},
 		"x-max-length-bytes": {destination: "/queue/q", mayReturn: true, remove: func(p *process, c *rig.Client) {

@@ -10,6 +10,7 @@ import (
 func (s *Server) nodeHandlers() map[string]cluster.Handler {
 	handlers := s.adminService.NodeHandlers()
 	handlers[backup.PauseRequestName] = func(request []byte) []byte { return s.backups.HandlePauseRequest(request) }
+	handlers[backup.HoldRequestName] = func(request []byte) []byte { return s.backups.HandleHoldRequest(request) }
 	handlers[backup.FormatRequestName] = func(request []byte) []byte { return s.migrator.HandleFormatRequest(request) }
 	return handlers
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -17,6 +18,43 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// consumerState is a consumer with its position, as a snapshot holds it.
+type consumerState = server.SnapshotConsumerState
+
+// updateConsumers reads the durable subscriptions of a topic stream in the last pass. It reads the consumers of native
+// clients before that, because the hold does not apply to them, and one on a server that is down would extend it.
+func (c *creation) updateConsumers(ctx context.Context, p pass, t *trackedStream, info *jetstream.StreamInfo) (err error) {
+	switch {
+	case p.isLast:
+		t.subscriptions, err = c.readSubscriptions(ctx, info)
+	case !t.hasReadNativeConsumers:
+		isNative := func(name string) bool { return !isSubscriptionName(name) }
+		t.nativeConsumers, err = c.readNamedConsumers(ctx, info.Config.Name, isNative, isDurablePullConsumer, isSubscriptionName)
+		t.hasReadNativeConsumers = err == nil
+	}
+	return err
+}
+
+// readSubscriptions returns the durable subscriptions of a topic stream. On a single server, it first tries to take
+// them from the start of a snapshot, because only that records each unacked message.
+func (n *Node) readSubscriptions(ctx context.Context, info *jetstream.StreamInfo) (consumers []consumerState, err error) {
+	isClustered := info.Cluster != nil && info.Cluster.Name != ""
+	if !isClustered && info.State.Consumers > 0 {
+		_, err = n.readSnapshot(ctx, info.Config.Name, true, func(r io.Reader) error {
+			snapshot, err := newSnapshotReader(r, nil)
+			if err != nil {
+				return err
+			}
+			consumers = slices.Collect(snapshot.consumers())
+			return snapshot.err
+		})
+		if err == nil {
+			return slices.DeleteFunc(consumers, func(c consumerState) bool { return !isSubscriptionName(c.Durable) }), nil
+		}
+	}
+	return n.readNamedConsumers(ctx, info.Config.Name, isSubscriptionName, isDurablePullConsumer, isSubscriptionName)
+}
+
 // readConsumers returns the consumers of a stream for which isWanted is true. Each is positioned before its oldest
 // unacked message. Call it before the snapshot of the messages, so that no position is ahead of the snapshot. It fails
 // if it cannot read a consumer for whose name isRequired is true, and leaves out any other such consumer.
@@ -24,11 +62,20 @@ import (
 // JetStream can include the consumers in a snapshot, but the snapshot then fails if a consumer is deleted meanwhile or
 // is on a server that is down. Ordinary replays by clients can cause both failures.
 func (n *Node) readConsumers(ctx context.Context, streamName string, isWanted func(*server.ConsumerConfig) bool, isRequired func(name string) bool) (consumers []server.SnapshotConsumerState, err error) {
+	return n.readNamedConsumers(ctx, streamName, func(string) bool { return true }, isWanted, isRequired)
+}
+
+// readNamedConsumers is like readConsumers, but asks only for the consumers for whose name isAsked is true.
+func (n *Node) readNamedConsumers(ctx context.Context, streamName string, isAsked func(name string) bool,
+	isWanted func(*server.ConsumerConfig) bool, isRequired func(name string) bool,
+) (consumers []consumerState, err error) {
 	names, err := n.listNames("CONSUMER.NAMES." + streamName)
 	if err != nil {
 		return nil, fmt.Errorf("listing the consumers: %w", err)
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, stream.OrderedConsumerPrefix) })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, stream.OrderedConsumerPrefix) || !isAsked(name)
+	})
 	// A server that is starting may report that an existing consumer was not found, so ask several times.
 	for attempt := 1; ; attempt++ {
 		var (

@@ -2,17 +2,20 @@ package backup
 
 import (
 	"archive/zip"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
@@ -20,94 +23,150 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
-// maxTransactionWait is how long a backup waits for the records of recent transactions to be deleted, which normally
-// takes up to 4 s. A record that stays longer is restored, and may store its messages a second time.
-const maxTransactionWait = 6 * time.Second
-
 // creation is a backup that is being written.
 type creation struct {
 	*Node
 	manifest
+	copies map[string]*trackedStream // by name
+	// bytesInFlight has the size maxBytesInFlight.
+	bytesInFlight *semaphore.Weighted
+
+	zipMu      sync.Mutex // guards the following fields during a pass
 	zip        *zip.Writer
 	entryCount int
 }
 
-// Create writes a backup to w. It holds one stream's consumers and a few MiB of messages in memory, and slows down to
-// the speed of w. JetStream gives up on a snapshot if w blocks for 5 s, and Create then starts that stream again. After
-// an error, w has an incomplete file that Restore rejects. The error matches ErrRefused if another backup or a restore
-// is running.
+// Create writes a backup to w. It pauses the clients of all nodes once, for a time that does not depend on w. It slows
+// down to the speed of w. JetStream gives up on a snapshot if w blocks for 5 s, and Create then starts that stream
+// again. After an error, w has an incomplete file that Restore rejects. The error matches ErrRefused if another backup
+// or a restore is running, or if a running node does not take part.
 func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 	ctx, end, err := n.begin(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
 	defer end()
-	resumeSweeps, err := n.suspendSweeps(ctx)
-	if err != nil {
-		return Summary{}, fmt.Errorf("suspending the expiry of messages: %w", err)
+	if err := n.checkCanHold(ctx); err != nil {
+		return Summary{}, err
 	}
-	defer resumeSweeps()
 	return n.write(ctx, w)
 }
 
 // write writes a backup of the streams to w.
 func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
-	c := &creation{Node: n, zip: zip.NewWriter(w)}
+	out := w
+	c := &creation{Node: n, copies: make(map[string]*trackedStream), bytesInFlight: semaphore.NewWeighted(maxBytesInFlight)}
+	c.zip = zip.NewWriter(writerFunc(func(p []byte) (int, error) { return out.Write(p) }))
 	c.Format = formatVersion
 	c.DataFormat = n.cfg.Broker.DataFormat().Format
 	c.Summary.StartedAt = time.Now().UTC()
-	if err := c.saveTransactions(ctx); err != nil {
+	names, err := n.listMessageStreams()
+	if err != nil {
 		return Summary{}, err
 	}
-	names, err := n.listStreams()
-	if err != nil {
-		return Summary{}, fmt.Errorf("listing the streams: %w", err)
-	}
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !hasOwnName(name) || name == transaction.StreamName }) {
+	for _, name := range names {
 		if err := c.saveStream(ctx, name); err != nil {
 			return Summary{}, err
 		}
+		if err := c.zip.Flush(); err != nil {
+			return Summary{}, err
+		}
 	}
-	if c.DefaultHost, err = n.cfg.Bridge.DefaultHostName(); err != nil {
+
+	rest := &spool{broker: n.cfg.Broker}
+	defer rest.close()
+	out = rest
+	if err := c.retry(ctx, func() error { return c.saveMoment(ctx) }); err != nil {
 		return Summary{}, err
 	}
-	entry, err := createEntry(c.zip, manifestName)
-	if err == nil {
-		err = json.NewEncoder(entry).Encode(c.manifest)
+	if err := rest.copyTo(w); err != nil {
+		return Summary{}, err
 	}
-	if err != nil {
+	out = w
+	if err := c.writeManifest(); err != nil {
 		return Summary{}, err
 	}
 	return c.Summary, c.zip.Close()
 }
 
-// saveTransactions saves the redo stream, and selects the records to restore: those that existed when the backup began
-// and still exist after the snapshot. If a record is gone, its transaction has finished, so the later snapshots have
-// the transaction's messages.
-func (c *creation) saveTransactions(ctx context.Context) (err error) {
-	if c.Transactions, c.LastRedoSequence, err = c.cfg.Redo.ListRecords(); err != nil {
-		return err
-	}
-	forgetFinished := func() error {
-		remaining, _, err := c.cfg.Redo.ListRecords()
-		c.Transactions = slices.DeleteFunc(c.Transactions, func(id string) bool {
-			_, exists := slices.BinarySearch(remaining, id)
-			return !exists
-		})
-		return err
-	}
-	const checkInterval = 250 * time.Millisecond
-	for deadline := time.Now().Add(maxTransactionWait); len(c.Transactions) > 0 && time.Now().Before(deadline); {
-		if err := errors.Join(sleep(ctx, checkInterval), forgetFinished()); err != nil {
+// retry repeats a step of the backup a few times, unless its error is permanent.
+func (c *creation) retry(ctx context.Context, step func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := step()
+		if errors.Is(err, errSnapshotFormat) {
+			return errOldServer
+		}
+		if err == nil || attempt == maxAttempts || errors.Is(err, broker.ErrDenied) || c.zip.Flush() != nil || sleep(ctx, retryDelay) != nil {
 			return err
 		}
+		c.cfg.Logger.Info("a step of a backup has failed; trying again", "err", err)
 	}
-	if err := c.saveStream(ctx, transaction.StreamName); err != nil {
+}
+
+// writeManifest writes the state and the consumers of each stream, and then the manifest.
+func (c *creation) writeManifest() (err error) {
+	for _, name := range slices.Sorted(maps.Keys(c.copies)) {
+		t := c.copies[name]
+		if t.kind == foreignStream {
+			continue
+		}
+		var buffer bytes.Buffer
+		consumers := slices.Concat(t.subscriptions, t.nativeConsumers)
+		state := server.StreamState{FirstSeq: t.firstSeq, LastSeq: t.lastSeq, Consumers: len(consumers)}
+		out := newSnapshotWriter(&buffer, state)
+		for _, consumer := range consumers {
+			out.writeJSON(consumerEntryPrefix+consumer.Durable, consumer)
+		}
+		if err := out.finish(); err != nil {
+			return err
+		}
+		if t.Entry, err = c.addEntry(name, buffer.Bytes()); err != nil {
+			return err
+		}
+		sortRanges(t.Removed)
+		c.Streams = append(c.Streams, t.savedStream)
+		c.Summary.Messages += t.messages.count(t.firstSeq, t.lastSeq)
+		c.Summary.Subscriptions += len(consumers)
+		if t.kind == queueStream {
+			c.Summary.Queues++
+		}
+	}
+	c.Summary.Transactions = len(c.Transactions)
+	if c.DefaultHost, err = c.cfg.Bridge.DefaultHostName(); err != nil {
 		return err
 	}
-	err = forgetFinished()
-	c.Summary.Transactions = len(c.Transactions)
-	return err
+	entry, err := createEntry(c.zip, manifestName)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(entry).Encode(c.manifest)
+}
+
+// addEntry adds a snapshot of a stream to the file, and returns the entry's name. It is safe for concurrent use.
+func (c *creation) addEntry(streamName string, snapshot []byte) (name string, err error) {
+	c.zipMu.Lock()
+	defer c.zipMu.Unlock()
+	name, entry, err := c.startEntry(streamName)
+	if err == nil {
+		_, err = entry.Write(snapshot)
+	}
+	return name, err
+}
+
+func (c *creation) startEntry(streamName string) (name string, entry io.Writer, err error) {
+	c.entryCount++
+	name = fmt.Sprintf("streams/%06d-%s", c.entryCount, streamName)
+	entry, err = createEntry(c.zip, name)
+	return name, entry, err
+}
+
+// listMessageStreams returns the sorted names of the streams that may hold queues or stored topics.
+func (n *Node) listMessageStreams() ([]string, error) {
+	names, err := n.listStreams()
+	if err != nil {
+		return nil, fmt.Errorf("listing the streams: %w", err)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !hasOwnName(name) || name == transaction.StreamName }), nil
 }
 
 // listStreams returns the sorted names of the streams, including those that the embedded server could not load. A
@@ -161,96 +220,55 @@ func (n *Node) listNames(subject string) (names []string, err error) {
 	}
 }
 
-// saveStream adds a stream to the backup, unless it does not exist or is not natstomp's.
+// saveStream saves a snapshot of a stream without its consumers, unless the stream does not exist or is not natstomp's.
 func (c *creation) saveStream(ctx context.Context, name string) error {
-	for attempt := 1; ; attempt++ {
-		s, err := c.streams.FindStream(name)
-		if err == nil && storedtopic.IsUnusedStore(s.CachedInfo()) {
-			return nil // Restoring it would only reserve storage, or conflict with the target's stream.
-		}
-		if err == nil {
-			// On a single server, try once to include the consumers in the snapshot. Only there does a snapshot record
-			// each unacked message.
-			info := s.CachedInfo()
-			isClustered := info.Cluster != nil && info.Cluster.Name != ""
-			err = c.trySaveStream(ctx, &info.Config, isClustered || attempt > 1)
+	return c.retry(ctx, func() error {
+		delete(c.copies, name)
+		info, err := c.findInfo(name)
+		if err == nil && c.kindOf(&info.Config) != foreignStream && !storedtopic.IsUnusedStore(info) {
+			err = c.saveSnapshot(ctx, info)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			err = c.checkIsGone(name)
 		}
-		switch {
-		case err == nil:
-			return nil
-		case errors.Is(err, errSnapshotFormat):
-			return errOldServer
-		case attempt == maxAttempts || errors.Is(err, broker.ErrDenied) || c.zip.Flush() != nil || sleep(ctx, retryDelay) != nil:
+		if err != nil {
 			return fmt.Errorf("saving stream %s: %w", name, err)
 		}
-		c.cfg.Logger.Info("failed to save a stream; trying again", "stream", name, "err", err)
-	}
+		return nil
+	})
 }
 
-// trySaveStream makes one attempt to save a stream. The consumers of a topic stream come from readConsumers if
-// readConsumersFirst is true, and otherwise from the snapshot.
-func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamConfig, readConsumersFirst bool) (err error) {
-	kind := c.kindOf(current)
-	if kind == foreignStream {
-		return nil
-	}
-	var consumers []server.SnapshotConsumerState
-	if kind == topicStream && readConsumersFirst {
-		if consumers, err = c.readConsumers(ctx, current.Name, isDurablePullConsumer, isSubscriptionName); err != nil {
-			return err
-		}
-	}
-	c.entryCount++
-	entryName, summary := fmt.Sprintf("streams/%06d-%s", c.entryCount, current.Name), c.Summary
-	if kind == queueStream {
-		summary.Queues++
-	}
-	cfg, err := c.readSnapshot(ctx, current.Name, kind == topicStream && !readConsumersFirst, func(r io.Reader) error {
-		entry, err := createEntry(c.zip, entryName)
+// saveSnapshot makes one attempt to save a stream.
+func (c *creation) saveSnapshot(ctx context.Context, info *jetstream.StreamInfo) (err error) {
+	t := &trackedStream{kind: c.kindOf(&info.Config), createdAt: info.Created}
+	t.Config, err = c.readSnapshot(ctx, info.Config.Name, false, func(r io.Reader) error {
+		in, err := newSnapshotReader(r, nil)
 		if err != nil {
 			return err
 		}
-		return saveSnapshot(entry, r, consumers, &summary)
+		name, entry, err := c.startEntry(info.Config.Name)
+		if err != nil {
+			return err
+		}
+		t.MessageEntries = []string{name}
+		t.firstSeq, t.lastSeq = in.state.FirstSeq, in.state.LastSeq
+		out := newSnapshotWriter(entry, in.state)
+		for m, data := range in.messages() {
+			if out.write(m, data); out.err != nil {
+				return out.err
+			}
+			t.track(m)
+		}
+		if in.err != nil {
+			return in.err
+		}
+		if _, err := io.Copy(io.Discard, r); err != nil { // JetStream reports its result after the last chunk.
+			return err
+		}
+		return out.finish()
 	})
 	if err == nil {
-		c.Summary, c.Streams = summary, append(c.Streams, savedStream{Entry: entryName, Config: cfg})
+		c.copies[info.Config.Name] = t
 	}
 	return err
-}
-
-// saveSnapshot copies a snapshot from r to w, and adds consumers to it. It adds the content to summary.
-func saveSnapshot(w io.Writer, r io.Reader, consumers []server.SnapshotConsumerState, summary *Summary) error {
-	in, err := newSnapshotReader(r, nil)
-	if err != nil {
-		return err
-	}
-	for _, c := range consumers {
-		in.adaptConsumer(c)
-	}
-	consumers = slices.AppendSeq(consumers, in.consumers())
-	summary.Subscriptions += len(consumers)
-	state := in.state
-	state.Consumers = len(consumers)
-	out := newSnapshotWriter(w, state)
-	for _, c := range consumers {
-		out.writeJSON(consumerEntryPrefix+c.Durable, c)
-	}
-	for m, data := range in.messages() {
-		if out.write(m, data); out.err != nil {
-			return out.err
-		}
-		if !strings.HasPrefix(m.Name, internalSubjectPrefix) {
-			summary.Messages++
-		}
-	}
-	if in.err != nil {
-		return in.err
-	}
-	if _, err := io.Copy(io.Discard, r); err != nil { // JetStream reports its result after the last chunk.
-		return err
-	}
-	return out.finish()
 }

@@ -2,10 +2,15 @@
 // restore requests of JetStream, so it works in the same way on one node, on a cluster and on external NATS. Start with
 // node.go.
 //
-// A backup is a ZIP file with one snapshot for each stream, followed by a manifest (file.go). [Node.Create] takes the
-// snapshots one after the other (create.go). The redo stream comes first: a transaction that was committed before the
-// backup began is then either complete in the later snapshots, or has its record in the backup. In a cluster, the
-// positions of durable subscriptions are read separately and added to their stream's snapshot (consumers.go).
+// A backup is a ZIP file with snapshots, followed by a manifest (file.go). [Node.Create] takes these steps (create.go):
+//
+//  1. Save a snapshot of each stream, one after the other, while clients keep working.
+//  2. Save what has changed meanwhile, in passes over all streams (moment.go, changes.go). From here on, the output
+//     goes to a spool (spool.go).
+//  3. Make all nodes hold back their changes (hold.go), and run a last pass. It also reads the positions of the durable
+//     subscriptions (consumers.go), and finds the transactions that are committed but not applied.
+//  4. Save the redo stream, send the spool, and add the state of each stream and the manifest.
+//
 // [Directory.Create] makes a backup from the data directory of a stopped node (offline.go).
 //
 // [Node.Restore] takes these steps (restore.go):

@@ -1,37 +1,36 @@
 package backup_test
 
 import (
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/bubble"
-	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
-// TestExpiredMessageWaitsForBackup checks that a backup on one node keeps another node from moving an expired message,
-// and that the message moves after a restore.
-func TestExpiredMessageWaitsForBackup(t *testing.T) {
+// TestRetryQueueWorksDuringBackup checks that another node moves expired messages while a backup runs, and that the
+// backup has each message once.
+func TestRetryQueueWorksDuringBackup(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		external := externalNATS(t)
 		sender, other, restored := startNode(t, external), startNode(t, external), startNode(t)
-		poll.Until(t, other.Ready)
 		c := sender.connect()
-		other.backup() // The nodes suspend their sweeps for several seconds after each request of a backup.
-		c.PublishWithReceipt("/queue/retry", "job", "expires", strconv.FormatInt(time.Now().UnixMilli(), 10),
-			"x-dead-letter-exchange", "", "x-dead-letter-routing-key", "jobs")
-		time.Sleep(time.Second)
-		file := other.backup()
-		if got := rig.QueueLength(t, sender.js, "retry"); got != 1 {
-			t.Errorf("the retry queue has %d messages, want 1", got)
+		for _, job := range [][2]string{{"early job", "500"}, {"late job", "60000"}} {
+			c.PublishWithReceipt("/queue/retry", job[0], "expiration", job[1],
+				"x-dead-letter-exchange", "", "x-dead-letter-routing-key", "jobs")
 		}
-		restored.restore(file)
-		for _, n := range []*node{sender, restored} {
-			c := n.connect()
-			c.Subscribe("1", "/queue/jobs")
-			c.ExpectMessage("job")
-		}
+		restored.restore(other.backupAround(func() {
+			time.Sleep(2 * time.Second)
+			if got := rig.QueueLength(t, sender.js, "retry"); got != 1 {
+				t.Errorf("the retry queue has %d messages, want 1", got)
+			}
+		}))
+		c = restored.connect()
+		c.Subscribe("1", "/queue/jobs")
+		c.ExpectMessage("early job")
+		c.ExpectIdle()
+		time.Sleep(time.Minute)
+		c.ExpectMessage("late job")
 	})
 }

@@ -118,8 +118,8 @@ func TestOtherFormatChangesNothing(t *testing.T) {
 	n.send("/queue/a", "recent")
 	c := n.connect()
 	for manifest, want := range map[string]string{
-		`{"format":4}`:                 "has format 4, but this version of natstomp reads format 3",
-		`{"streams":{},"format":4}`:    "has format 4, but",
+		`{"format":5}`:                 "has format 5, but this version of natstomp reads format 4",
+		`{"streams":{},"format":5}`:    "has format 5, but",
 		`{"format":3,"data_format":3}`: "has data of format 3, but this version of natstomp reads format 2",
 	} {
 		var file bytes.Buffer // Writes to memory cannot fail.

@@ -204,12 +204,14 @@ func TestMigrationWaitsForOldNode(t *testing.T) {
 		}
 		rig.Connect(t, n.ListenerAddr("tcp"), "host", "eu/west").ExpectRefusal(rig.Send("/queue/orders/plain", "early"), refusal)
 		n.expectResponse("restore", nil, http.StatusConflict, "finish the upgrade")
-		file := n.backup()
+		n.expectResponse("backup", nil, http.StatusConflict, "did not respond: old")
 		if format := n.recordedFormat(); format != "1" {
 			t.Fatalf("got the format %q while an old node runs", format)
 		}
 
 		stopOldNode()
+		bubble.Settle()
+		file := n.backup() // The migration has yet to begin.
 		poll.True(t, "the data is migrated", func() bool { return n.recordedFormat() == "2" && n.Ready() == nil })
 		n.expectOnly(n.consume("/", "/queue/meanwhile"), "plain")
 		d.Check(t, n.ListenerAddr("tcp"), n.ListenerAddr("admin"))

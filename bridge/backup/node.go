@@ -53,7 +53,8 @@ type Config struct {
 	Redo   *transaction.Log
 	Router *router.Router
 	Logger *slog.Logger
-	// Nodes must pass the requests named PauseRequestName to Node.HandlePauseRequest.
+	// Nodes must pass the requests named PauseRequestName to Node.HandlePauseRequest, and those named
+	// HoldRequestName to Node.HandleHoldRequest.
 	Nodes *cluster.Group
 	// StoredTopics and AllowDurable say which subjects the streams of stored topics may have; see storedtopic.Config.
 	StoredTopics []string
@@ -78,7 +79,7 @@ type Summary struct {
 	Transactions int `json:"transactions"`
 }
 
-// Node makes and restores backups, one at a time, and takes part in the restores of other nodes. Its methods are safe
+// Node makes and restores backups, one at a time, and takes part in those of other nodes. Its methods are safe
 // for concurrent use.
 type Node struct {
 	cfg       Config
@@ -90,11 +91,13 @@ type Node struct {
 	mu          sync.Mutex
 	pause       *pause // guarded by mu; nil unless a restore is running on any node
 	reloadError error  // guarded by mu; the result of reloading the streams after the last pause
+	// holds has the function that ends each running hold of a backup, by ID. It is guarded by mu.
+	holds map[string]func()
 }
 
 // New returns a Node. It does not contact NATS.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, streams: cfg.Bridge.Streams, semaphore: make(chan struct{}, 1)}
+	n := &Node{cfg: cfg, streams: cfg.Bridge.Streams, semaphore: make(chan struct{}, 1), holds: make(map[string]func())}
 	n.lifetime, n.stop = context.WithCancel(n.streams.Lifetime())
 	return n
 }

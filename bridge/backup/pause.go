@@ -24,7 +24,7 @@ const (
 	renewalInterval, pauseTimeout = time.Second, 15 * time.Second
 	// pauseChangeTimeout limits the wait for all nodes to close their connections, or to reload the streams.
 	pauseChangeTimeout = 5 * time.Minute
-	// sweepSuspension is how long a node moves no expired messages after a request of a backup or restore.
+	// sweepSuspension is how long a node moves no expired messages after a request of a restore or a migration.
 	sweepSuspension = 5 * time.Second
 )
 
@@ -35,6 +35,7 @@ type pauseRequest struct {
 	// CheckReplicas asks for pauseResponse.IsBehind.
 	CheckReplicas bool
 	// SuspendSweeps makes the node leave expired messages in their queues. A request to pause has that effect too.
+	// Only the backups of older versions set it.
 	SuspendSweeps bool
 }
 
@@ -168,28 +169,6 @@ func (n *Node) renew(request pauseRequest) (stop func()) {
 	return func() {
 		cancel()
 		renewals.Wait()
-	}
-}
-
-// suspendSweeps waits until no node moves expired messages, and keeps it so until shortly after resume is called. A
-// message that moved during a backup could be missing from the snapshots of both queues.
-func (n *Node) suspendSweeps(ctx context.Context) (resume func(), err error) {
-	request := pauseRequest{Resume: true, SuspendSweeps: true} // No restore has an empty ID.
-	for {
-		responses, _, err := n.requestAll(ctx, request)
-		if err != nil {
-			return nil, err
-		}
-		isSweeping := false
-		for _, response := range responses {
-			isSweeping = isSweeping || response.IsSweeping
-		}
-		if !isSweeping {
-			return n.renew(request), nil
-		}
-		if err := sleep(ctx, pollInterval); err != nil {
-			return nil, err
-		}
 	}
 }
 

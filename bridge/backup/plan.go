@@ -33,7 +33,7 @@ const (
 
 // plannedStream is a stream of a backup that has passed all checks.
 type plannedStream struct {
-	entry  string
+	saved  savedStream
 	kind   streamKind
 	config jetstream.StreamConfig
 	// migration is nil if the backup has the current format.
@@ -63,7 +63,7 @@ func (r *restoration) plan(ctx context.Context) error {
 	}
 	isPlanned := make(map[string]bool)
 	for _, saved := range r.file.Streams {
-		s := &plannedStream{entry: saved.Entry}
+		s := &plannedStream{saved: saved}
 		if migration != nil {
 			s.migration = migration.Stream(saved.Config.Name)
 			saved.Config = s.migration.Config
@@ -77,7 +77,7 @@ func (r *restoration) plan(ctx context.Context) error {
 			return err
 		}
 		s.hasNewSubject = s.kind == queueStream && !slices.Contains(saved.Config.Subjects, s.config.Subjects[0])
-		err = r.file.readEntry(s.entry, func(entry io.Reader) error { return r.checkSnapshot(ctx, s, entry) })
+		err = r.file.readStream(&s.saved, s.migration, func(in *snapshotReader) error { return r.checkSnapshot(ctx, s, in) })
 		if errors.Is(err, ErrRefused) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
@@ -106,7 +106,8 @@ func (r *restoration) findMigration(ctx context.Context) (*dataformat.Migration,
 	streams := make([]dataformat.Stream, len(r.file.Streams))
 	for i, saved := range r.file.Streams {
 		streams[i].Config = saved.Config
-		if err := r.file.readEntry(saved.Entry, func(entry io.Reader) error { return describeSnapshot(ctx, &streams[i], entry) }); err != nil {
+		err := r.file.readStream(&saved, nil, func(in *snapshotReader) error { return describeSnapshot(ctx, &streams[i], in) })
+		if err != nil {
 			return nil, cmp.Or(ctx.Err(), fmt.Errorf("%w: stream %.100q: %w", ErrInvalid, saved.Config.Name, err))
 		}
 	}
@@ -124,11 +125,7 @@ func (r *restoration) findMigration(ctx context.Context) (*dataformat.Migration,
 }
 
 // describeSnapshot adds the consumers and subjects in a snapshot to s.
-func describeSnapshot(ctx context.Context, s *dataformat.Stream, entry io.Reader) error {
-	snapshot, err := newSnapshotReader(entry, nil)
-	if err != nil {
-		return err
-	}
+func describeSnapshot(ctx context.Context, s *dataformat.Stream, snapshot *snapshotReader) error {
 	for c := range snapshot.consumers() {
 		s.Consumers = append(s.Consumers, c.ConsumerConfig)
 	}
@@ -145,11 +142,7 @@ func describeSnapshot(ctx context.Context, s *dataformat.Stream, entry io.Reader
 }
 
 // checkSnapshot checks the snapshot of s. It completes s and the summary.
-func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry io.Reader) error {
-	snapshot, err := newSnapshotReader(entry, s.migration)
-	if err != nil {
-		return err
-	}
+func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snapshot *snapshotReader) error {
 	s.state = server.StreamState{FirstSeq: snapshot.state.FirstSeq, LastSeq: snapshot.state.LastSeq}
 	if s.config.Storage == jetstream.MemoryStorage && s.state.LastSeq > s.state.FirstSeq+maxSequencesInMemory {
 		return refusef("%s cannot be restored into memory; see nats.embedded.durability", r.describe(&s.config))
@@ -232,11 +225,7 @@ func (r *restoration) isRestored(s *plannedStream, m *archive.Header) bool {
 }
 
 // copySnapshot writes the snapshot of s as it is restored.
-func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, entry io.Reader) error {
-	in, err := newSnapshotReader(entry, s.migration)
-	if err != nil {
-		return err
-	}
+func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, in *snapshotReader) error {
 	out := newSnapshotWriter(w, s.state)
 	for c := range in.consumers() {
 		if s.config.Replicas > 1 {

@@ -140,7 +140,7 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 func (r *restoration) restoreStream(ctx context.Context, s *plannedStream) error {
 	for attempt := 1; ; attempt++ {
 		err := r.writeSnapshot(ctx, s.config, s.state, func(w io.Writer) error {
-			return r.file.readEntry(s.entry, func(entry io.Reader) error { return r.copySnapshot(w, s, entry) })
+			return r.file.readStream(&s.saved, s.migration, func(in *snapshotReader) error { return r.copySnapshot(w, s, in) })
 		})
 		if stream.HasErrorCode(err, codeStreamExists) && attempt == 1 {
 			// A node that has just started, or the host application, has created the stream again.

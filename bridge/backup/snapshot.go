@@ -36,13 +36,16 @@ type snapshotReader struct {
 	archive *archive.Reader
 	// migration converts the consumers and messages. It is nil if they have the current format.
 	migration *dataformat.StreamMigration
-	state     server.StreamState
-	data      []byte // the content of the current entry
-	err       error  // why consumers or messages ended early
+	// source yields the unchecked messages. By default they come from the archive.
+	source iter.Seq2[*archive.Header, []byte]
+	state  server.StreamState
+	data   []byte // the content of the current entry
+	err    error  // why consumers or messages ended early
 }
 
 func newSnapshotReader(r io.Reader, migration *dataformat.StreamMigration) (*snapshotReader, error) {
 	s := &snapshotReader{archive: archive.NewReader(s2.NewReader(r)), migration: migration}
+	s.source = s.archivedMessages
 	header := s.next()
 	if errors.Is(s.err, archive.ErrInvalidArchive) || header != nil && header.Name != stateEntryName {
 		return nil, errSnapshotFormat
@@ -173,15 +176,23 @@ func (s *snapshotReader) messages() iter.Seq2[*archive.Header, []byte] {
 	return s.storedMessages()
 }
 
+func (s *snapshotReader) archivedMessages(yield func(*archive.Header, []byte) bool) {
+	for m := s.next(); m != nil && *m != (archive.Header{}); m = s.next() {
+		if !yield(m, s.data) {
+			return
+		}
+	}
+}
+
 func (s *snapshotReader) storedMessages() iter.Seq2[*archive.Header, []byte] {
 	return func(yield func(*archive.Header, []byte) bool) {
 		minSequence := max(s.state.FirstSeq, 1)
-		for m := s.next(); m != nil && *m != (archive.Header{}); m = s.next() {
+		for m, data := range s.source {
 			if m.Sequence < minSequence || m.Sequence > s.state.LastSeq || !isValidSubject(m.Name) {
 				s.err = fmt.Errorf("message %d has an invalid sequence or subject", m.Sequence)
 				return
 			}
-			if minSequence = m.Sequence + 1; !yield(m, s.data) {
+			if minSequence = m.Sequence + 1; !yield(m, data) {
 				return
 			}
 		}

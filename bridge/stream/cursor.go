@@ -30,6 +30,13 @@ func (c *cursor) isDone() bool { return c.nextSeq > c.lastSeq }
 // read sends one request, and calls handle for each message. It stops at the first error of handle. After an error,
 // the next call continues after the last message that was handled.
 func (c *cursor) read(ctx context.Context, maxMessages, maxBytes int, handle func(m *nats.Msg, seq uint64, storedAt time.Time) error) error {
+	return c.readPage(ctx, min(maxMessages, MaxPageMessages), min(maxBytes, MaxPageBytes), handle)
+}
+
+// readPage is like read, but allows pages of any size.
+func (c *cursor) readPage(ctx context.Context, maxMessages, maxBytes int,
+	handle func(m *nats.Msg, seq uint64, storedAt time.Time) error,
+) error {
 	advance := func(m *nats.Msg, seq uint64, storedAt time.Time) error {
 		err := handle(m, seq, storedAt)
 		if err == nil {
@@ -38,8 +45,8 @@ func (c *cursor) read(ctx context.Context, maxMessages, maxBytes int, handle fun
 		return err
 	}
 	if c.usesDirectGet {
-		count := int(min(uint64(maxMessages), MaxPageMessages, c.lastSeq-c.nextSeq+1))
-		request := BatchRequest{Sequence: c.nextSeq, Subject: c.filter, MaxMessages: count, MaxBytes: min(maxBytes, MaxPageBytes)}
+		count := int(min(uint64(maxMessages), c.lastSeq-c.nextSeq+1))
+		request := BatchRequest{Sequence: c.nextSeq, Subject: c.filter, MaxMessages: count, MaxBytes: maxBytes}
 		hasMore, err := GetBatch(ctx, c.broker, c.stream, request, c.lastSeq, advance)
 		c.usesDirectGet = hasMore || err != nil
 		return err

@@ -45,6 +45,24 @@ func (l *Log) ListRecords() (ids []string, lastSequence uint64, err error) {
 	return ids, lastSequence, nil
 }
 
+// RecordSet is a set of record IDs. Nodes exchange its JSON form.
+type RecordSet finishedList
+
+// Contains reports whether the set has the ID.
+func (s RecordSet) Contains(id string) bool { return finishedList(s).findPattern(id) != "" }
+
+// AppliedRecords returns the records that this node has applied completely and has yet to delete. Call it only while
+// the stream.Gate is closed, or the result includes the records that are being applied.
+func (l *Log) AppliedRecords() RecordSet {
+	l.mu.Lock()
+	ranges := make(finishedList, 0, len(l.recordsInProgress))
+	for id := range l.recordsInProgress {
+		ranges = append(ranges, idRange{id, id})
+	}
+	l.mu.Unlock()
+	return RecordSet(ranges.merge())
+}
+
 // RecordID returns the ID of the record to which a message of the redo stream belongs, or "" if it belongs to none.
 func RecordID(subject string) string {
 	rest, isRecord := strings.CutPrefix(subject, recordSubjectPrefix)

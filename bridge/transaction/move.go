@@ -163,6 +163,7 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 // If the transaction fails, commitMove tries each half separately. It thus fills the target as far as possible, and
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
+	l.cfg.Bridge.Streams.Gate.Wait()
 	event := queue.Event{Kind: queue.Moved}
 	if tx.isMove {
 		err = l.commitWithRecord(tx)

@@ -119,6 +119,8 @@ func (l *Log) AwaitRecovery() {
 
 // recoverRecord loads and applies one orphan record, or deletes it if it is in the finished list.
 func (s *recoveryScan) recoverRecord(ctx context.Context, id string) error {
+	s.log.cfg.Bridge.Streams.Gate.Enter()
+	defer s.log.cfg.Bridge.Streams.Gate.Leave()
 	if pattern := s.records[id].finishedPattern; pattern != "" {
 		if pattern == s.lastPurgedPattern {
 			return nil

@@ -29,7 +29,6 @@ func handleBackup(s Server) http.Handler {
 		// The status has been sent. Abort the response, so that no HTTP client takes it for complete. Errors mean that
 		// the client has already disconnected.
 		_, _ = io.WriteString(out, adminapi.BackupFailurePrefix+err.Error()+"\n")
-		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	})
 }
@@ -44,7 +43,9 @@ func (b *backupWriter) Write(p []byte) (int, error) {
 	b.hasStarted = true
 	// The error is ignored, because the host application's HTTP server may not support deadlines.
 	_ = http.NewResponseController(b.w).SetWriteDeadline(time.Now().Add(transferStallTimeout))
-	return b.w.Write(p)
+	n, err := b.w.Write(p)
+	_ = http.NewResponseController(b.w).Flush() // The next write reports a broken connection.
+	return n, err
 }
 
 // backupReader reads a request that may take any time, but must not stall.

@@ -49,6 +49,9 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 		c.sendReceipt(receiptID)
 		return nil
 	}
+	if ack.sub.consumer != nil {
+		c.env.Backend.Gate().Wait()
+	}
 	if ack.coversOtherQueues() {
 		return c.ackAcrossQueues(ack, receiptID)
 	}

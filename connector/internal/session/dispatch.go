@@ -17,7 +17,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	case f.Command == frame.Connected, f.Command == frame.Message, f.Command == frame.Receipt, f.Command == frame.Error:
 		return clienterr.Newf("%s frames can be sent only by the server", f.Command)
 	}
-	if c.transport != InProcess {
+	if c.transport != InProcess && c.env.Limits.FramesPerSecond > 0 && !c.env.Backend.Gate().MayDelayFrames() {
 		if err := c.frameRate.count(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}

@@ -202,6 +202,7 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
 		for i := range sends {
 			sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
 		}
+		c.env.Backend.Gate().Wait()
 		c.env.Backend.Commit(tx, done)
 	}
 }

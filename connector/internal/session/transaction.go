@@ -2,7 +2,7 @@ package session
 
 import (
 	"errors"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -196,10 +196,15 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 	if len(t.operations) == 0 {
 		id = ""
 	}
+	gate := c.env.Backend.Gate()
+	gate.Wait()
+	gate.Enter()
 	p, err := c.planCommit(t, id)
 	if err != nil {
+		gate.Leave()
 		return err
 	}
+	p.leaveGate = sync.OnceFunc(gate.Leave)
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil)
 	complete := func(err error) { c.completeReceipt(receiptSlot, err) }
 	if len(p.unstoredSends) == 0 {
@@ -250,21 +255,9 @@ type commitPlan struct {
 	topicSendsAhead []topicSendsAhead
 	acks            []ackRequest
 	deliveries      [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
-}
-
-// requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
-// close the connection, so the messages must not return to its subscriptions.
-func (c *Conn) requeuePlannedAcks(p commitPlan) {
-	for i, ack := range p.acks {
-		ack.sub.stopDelivery()
-		ack.sub.consumer.recordEvent(queue.Requeued, requeuedByFailedCommit, p.deliveries[i]...)
-	}
-	if err := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); err != nil {
-		c.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "err", err)
-	}
-	for i, ack := range p.acks {
-		ack.resumePull(p.deliveries[i])
-	}
+	// leaveGate lets a backup proceed once all stored SENDs and all acks have taken effect. It may be nil, and may be
+	// called more than once.
+	leaveGate func()
 }
 
 // planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
@@ -337,9 +330,14 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 	return c.authorizeWrite(&sendOp.send.Route, headers.Destination(sendOp.send.Headers))
 }
 
-// storeCommit stores the messages of a transaction and applies its acks. It calls done when JetStream has confirmed all
-// of them.
-func (c *Conn) storeCommit(p *commitPlan, done func(error)) {
+// storeCommit stores the messages of a transaction and applies its acks. It calls onStored when JetStream has confirmed
+// all of them.
+func (c *Conn) storeCommit(p *commitPlan, onStored func(error)) {
+	leaveGate := p.leaveGate
+	done := func(err error) {
+		leaveGate()
+		onStored(err)
+	}
 	switch {
 	case len(p.stored.Sends) == 0 && len(p.stored.DedupIDs) == 0:
 		c.sendPlannedAcks(*p, *p, done) // There is nothing to store, so the acks are applied in order.
@@ -468,17 +466,4 @@ func (c *Conn) takeDeliveries(p *commitPlan) {
 		p.deliveries[i], _ = c.removeUnacked(ack, nil)
 		ack.pausePull(p.deliveries[i])
 	}
-}
-
-// sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the AckedOrNacked hook for every ack in
-// fullPlan. The hooks run last, so that a slow hook does not delay the redelivery of a nacked message.
-func (c *Conn) sendPlannedAcks(remainingAcks, fullPlan commitPlan, done func(error)) {
-	ackDone := stream.CallAfterNResults(len(remainingAcks.acks)+1, done)
-	for i, ack := range remainingAcks.acks {
-		c.sendConfirmedAcks(ack, remainingAcks.deliveries[i], ackDone)
-	}
-	for i, ack := range fullPlan.acks {
-		ack.notifyAckedOrNacked(fullPlan.deliveries[i])
-	}
-	ackDone(nil)
 }

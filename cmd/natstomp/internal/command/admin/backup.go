@@ -41,8 +41,9 @@ func NewBackupCommand(p cli.Process) *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Save all stored messages in a file",
 		Long: `Save the queues, stored topics and durable subscriptions of a running server or
-cluster in FILE. Clients keep working. The backup has every message that was
-receipted before it began, unless the message has left its queue since.
+cluster in FILE. The backup is the state of one moment near its end, for which
+clients pause briefly. It has every message that was receipted before it began
+and has not been consumed, even if the message moves between queues meanwhile.
 
 Only your user can read FILE. An existing FILE is replaced once the new backup is
 complete and verified. The configuration and users files are not included.

@@ -71,8 +71,12 @@ certificates when their files change.`,
 	source := settings.AddFlags(c, p)
 	source.ShortenHelp()
 	source.AddTemporaryFlag()
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		err := runServe(p, source)
+	c.RunE = func(*cobra.Command, []string) error {
+		config, err := source.Load()
+		if err != nil {
+			return err
+		}
+		err = runServe(p, config)
 		refusal, isRefused := errors.AsType[*connector.DropError](err)
 		if !isRefused || !cli.IsTerminal(p.Stdin) || !cli.IsTerminal(p.Stderr) {
 			return err
@@ -80,20 +84,14 @@ certificates when their files change.`,
 		if p.Confirm("warning: "+refusal.Error()+"\nDrop the messages?") != nil {
 			return errors.New("canceled; no message was deleted")
 		}
-		if err := c.Flags().Set("confirm-drop", refusal.Code); err != nil {
-			return err
-		}
-		return runServe(p, source)
+		config.Config.ConfirmDrop = refusal.Code
+		return runServe(p, config)
 	}
 	return c
 }
 
-// runServe loads the configuration, installs the signal handlers and calls serve.
-func runServe(p cli.Process, source *settings.Source) (err error) {
-	config, err := source.Load()
-	if err != nil {
-		return err
-	}
+// runServe installs the signal handlers and calls serve.
+func runServe(p cli.Process, config settings.LoadedConfig) (err error) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)

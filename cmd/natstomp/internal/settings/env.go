@@ -56,8 +56,8 @@ func (l *loader) dropUnusedCreds() {
 	l.warnings = append(l.warnings, "NATS_CREDS is ignored, because neither nats.url nor nats.context is set")
 }
 
-// checkNATSURLVariable records an error if NATS_URL would make the node ignore a configured data directory. The variable
-// is often set for other NATS tools, and the node would then run without its messages.
+// checkNATSURLVariable records an error if NATS_URL would make the node ignore a configured data directory. The
+// variable is often set for other NATS tools, and the node would then run without its messages.
 func (l *loader) checkNATSURLVariable() {
 	urlSource := l.sources["nats.url"]
 	dirSource, hasDir := l.sources["nats.embedded.store_dir"]

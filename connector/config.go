@@ -62,9 +62,9 @@ type Config struct {
 	Queues Queues `yaml:"queues"`
 	// Store configures stored topics, the destinations under /topic-store.
 	Store Store `yaml:"store"`
-	// ConfirmDrop allows a start whose new limits delete stored messages. Without it, such a start stops with the number
-	// of messages and a code. Set ConfirmDrop to that code. It confirms only that one change, and has no effect on later
-	// ones. Default empty.
+	// ConfirmDrop allows a start whose new limits delete stored messages. Without it, such a start stops with the
+	// number of messages and a code. Set ConfirmDrop to that code. It confirms only that one change, and has no effect
+	// on later ones. Default empty.
 	ConfirmDrop string `yaml:"confirm_drop"`
 	// RPC configures request-reply messaging, the destinations under /command and /query.
 	RPC RPC `yaml:"rpc"`

@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Subscription {{ $labels.id }} is filling the store of durable subscriptions"
-          description: "At store.max_bytes, topics with durable subscriptions reject messages. See 'natstomp subscriptions show {{ $labels.id }}'. Consume its messages, or discard them with 'natstomp subscriptions purge {{ $labels.id }}'."
+          description: "From about 90% of store.max_bytes, the topics of the largest backlogs reject messages. See 'natstomp subscriptions show {{ $labels.id }}'. Consume its messages, or discard them with 'natstomp subscriptions purge {{ $labels.id }}'."
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdurablestorenearlyfull
 
       - alert: NatstompQueueNearlyFull

@@ -79,6 +79,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	}
 	maps.Copy(cfg.Metadata, saved.Metadata)
 	maps.DeleteFunc(cfg.Metadata, isServerMetadata)
+	n.cfg.Bridge.StoredTopics.Hold(&cfg) // The default age limit would delete the backlogs of an old backup.
 	if storedtopic.PermanentSubject(cfg.Name) != "" {
 		cfg.Subjects, cfg.Retention = saved.Subjects, jetstream.LimitsPolicy
 		return cfg, n.checkStoredTopics(&cfg)

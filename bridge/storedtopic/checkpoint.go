@@ -37,7 +37,7 @@ type checkpoint struct {
 	Floor uint64
 	// ElectedAt is when the leader that was last checked was elected, in Unix nanoseconds.
 	ElectedAt int64
-	// DoubtUntil, if not 0, is the last message that was unacked at that check. Floor stays until all of these are acked.
+	// DoubtUntil, if not 0, is the last message that was unacked at that check. Floor stays until it is passed.
 	DoubtUntil uint64
 }
 

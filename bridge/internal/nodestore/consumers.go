@@ -1,12 +1,17 @@
 package nodestore
 
 import (
+	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 const (
@@ -32,8 +37,8 @@ type groupDescription struct {
 // With the file, a starting server can regard the messages that were delivered in its absence as acknowledged. See
 // TestServerLosesUnackedMessages in test/natsserver.
 //
-// A durable subscription in a restored stream keeps its file until it has a Raft snapshot, because the initial state of
-// a restored consumer is not in its log. The consumer of a queue is never restored.
+// A durable subscription in a restored stream keeps its ack floor until it has a Raft snapshot, because the initial
+// state of a restored consumer is not in its log. The consumer of a queue is never restored.
 func DiscardConsumerStates(dir string) error {
 	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName)) {
 		var group groupDescription
@@ -42,15 +47,44 @@ func DiscardConsumerStates(dir string) error {
 		}
 		m := group.Metadata
 		streamDir := filepath.Join(dir, "jetstream", m.Account, "streams", m.Stream)
+		discard := os.Remove
 		if m.Consumer != QueueConsumerName && len(snapshotPaths(groupDir)) == 0 && mayBeRestored(streamDir) {
-			continue
+			discard = discardDeliveries
 		}
-		err := os.Remove(filepath.Join(streamDir, "obs", m.Consumer, "o.dat"))
+		err := discard(filepath.Join(streamDir, "obs", m.Consumer, "o.dat"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("preparing the data directory: %w", err)
 		}
 	}
 	return nil
+}
+
+// discardDeliveries moves the consumer whose state file is at path back to its ack floor, if it has unacked messages.
+func discardDeliveries(path string) error {
+	data, err := os.ReadFile(path)
+	rest, isKnown := bytes.CutPrefix(data, consumerStateHeader)
+	if !isKnown {
+		return err
+	}
+	var fields [5]uint64 // the acked and the delivered position, and the number of unacked messages
+	reader := bytes.NewReader(rest)
+	for i := 0; i < len(fields) && err == nil; i++ {
+		fields[i], err = binary.ReadUvarint(reader)
+	}
+	if err != nil || fields[4] == 0 {
+		return nil // NATS reports a damaged file itself.
+	}
+	return fsync.WriteFile(path, encodeConsumerState(fields[0], fields[1]))
+}
+
+// consumerStateHeader is the magic number and the version of a consumer's state file.
+var consumerStateHeader = []byte{22, 2}
+
+// encodeConsumerState returns the state file of a consumer whose deliveries are all acked.
+func encodeConsumerState(deliveryCount, seq uint64) []byte {
+	position := binary.AppendUvarint(binary.AppendUvarint(nil, deliveryCount), seq)
+	// The acked and the delivered position are followed by two empty lists.
+	return slices.Concat(consumerStateHeader, position, position, []byte{0, 0})
 }
 
 // readDescription decodes the file in which NATS describes a stream or a Raft group, and reports whether it succeeded.

@@ -1,6 +1,7 @@
 package nodestore
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -88,6 +89,11 @@ func TestDiscardConsumerStates(t *testing.T) {
 	}
 	if before, after := discardStates(t, dirs); before != 6 || after != 3 {
 		t.Errorf("%d of %d state files of a restored stream remain, want 3 of 6", after, before)
+	}
+	// With unacked messages in that file, a starting server could skip others.
+	state, err := os.ReadFile(filepath.Join(natstest.StreamDir(dirs[0], "S"), "obs", "d_subscription", "o.dat"))
+	if want := []byte{22, 2, 1, 1, 1, 1, 0, 0}; err != nil || !bytes.Equal(state, want) {
+		t.Errorf("got the state %v (%v), want %v", state, err, want)
 	}
 }
 

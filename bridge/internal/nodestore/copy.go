@@ -1,7 +1,6 @@
 package nodestore
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
@@ -55,7 +53,5 @@ func addConsumerState(dir string) error {
 		return nil
 	}
 	seq, _ := strconv.ParseUint(consumer.Metadata[CreatedAfterMetadataKey], 10, 64) // A missing entry gives 0.
-	position := binary.AppendUvarint([]byte{0}, seq)
-	// The file has a magic number, a version, the acked and the delivered position, and two empty lists.
-	return os.WriteFile(path, slices.Concat([]byte{22, 2}, position, position, []byte{0, 0}), 0o600)
+	return os.WriteFile(path, encodeConsumerState(0, seq), 0o600)
 }

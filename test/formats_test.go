@@ -68,7 +68,7 @@ func TestSubjectsBetweenNodes(t *testing.T) {
 	used := findAll(`"_natstomp\.([a-z_.]+)`, readFile(t, formatsFile))
 	// These are inboxes, the subjects of streams, and prefixes or examples of the listed subjects.
 	unlisted := findAll(`(\S+)`, "_inbox a. barrier. probe. health once. redo. topics durable_topics nodes. dispatch. users.nobody "+
-		"format migration. restoring. default_host")
+		"format migration. restoring. default_host limits")
 	if diff := linesNotIn(used, listed, "- ") + linesNotIn(slices.Concat(listed, unlisted), used, "+ "); diff != "" {
 		t.Errorf("in docs/architecture.md, remove (-) or add (+) these subjects between nodes:\n%s", diff)
 	}

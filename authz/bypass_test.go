@@ -86,7 +86,8 @@ func TestCaseAndPrefixAliases(t *testing.T) {
 			"/queues/ok.secret", "queue/ok/secret", "/topic/OK/secret")
 		// A misspelled prefix such as /TOPIC/ is parsed as the first token of the channel. The resulting channel,
 		// "TOPIC.ok.a", matches no allow rule and is denied.
-		checkAccess(t, s, a, "denied", "/TOPIC/ok/a", "/Topic/ok/a", "/Queue/ok/a", "/QUEUES/ok/a", "/topic_store/ok/a")
+		checkAccess(t, s, a, "denied", "/TOPIC/ok/a", "/Topic/ok/a", "/topic_store/ok/a")
+		checkAccess(t, s, a, "refused", "/Queue/ok/a", "/QUEUES/ok/a")
 	}
 }
 

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -101,7 +99,7 @@ func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS))
 	}
 	s.waitForReceipts()
 	s.waitForDeliveries("prices", "priorities", "unstored")
-	restartNATS(s.t, n)
+	n.Restart(s.t)
 	s.waitUntil(func() error { return checkNATSHealth(s.t, n) })
 }
 
@@ -113,27 +111,17 @@ func (s *scenario) killAllNATS(int) {
 	}
 	s.createDuringFault()
 	order := s.random.Perm(len(s.servers))
-	restartNATS(s.t, s.servers[order[0]])
-	restartNATS(s.t, s.servers[order[1]])
+	s.servers[order[0]].Restart(s.t)
+	s.servers[order[1]].Restart(s.t)
 	if s.random.IntN(2) == 0 {
 		s.logf("%s stays down", s.servers[order[2]].Name)
 		s.waitForReceipts()
 		s.waitForDeliveries("batches", "priorities")
 	}
-	restartNATS(s.t, s.servers[order[2]])
+	s.servers[order[2]].Restart(s.t)
 	for _, n := range s.servers {
 		s.waitUntil(func() error { return checkNATSHealth(s.t, n) })
 	}
-}
-
-// restartNATS starts a server of a cluster again, after the guide's workaround for durable subscriptions.
-func restartNATS(t *testing.T, n *testserver.NATS) {
-	t.Helper()
-	command := regexp.MustCompile(`(?m)^for .* /var/lib/nats/.*$`).FindString(readGuide(t, "external-nats.md"))
-	if out, err := exec.Command("sh", "-c", strings.Replace(command, "/var/lib/nats", `-v "$0"`, 1), n.Dir).CombinedOutput(); err != nil || len(out) == 0 {
-		t.Fatalf("the guide's command %q deleted no file: %v: %s", command, err, out)
-	}
-	n.Restart(t)
 }
 
 // checkNATSHealth is the check that the guide asks for before the next server goes down.

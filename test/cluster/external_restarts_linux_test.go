@@ -38,7 +38,7 @@ func TestExternalRestarts(t *testing.T) {
 	interrupt := func(n *testserver.NATS, end func(*testserver.NATS)) {
 		end(n)
 		time.Sleep(2*time.Second + rand.N(6*time.Second))
-		restartNATS(t, n)
+		n.Restart(t)
 		poll.UntilCleanedUp(t, maxStall, func() error { return checkNATSHealth(t, n) })
 	}
 	time.Sleep(holdTime)

@@ -35,7 +35,7 @@ func TestRollingRestartWithNewLimits(t *testing.T) {
 			text, err := node.Command("queues", "show", name, "--output", "json", "--admin-url", "http://"+node.AdminAddr)
 			for _, pattern := range patterns {
 				if err != nil || !regexp.MustCompile(pattern).MatchString(text) {
-					return fmt.Errorf("want %s in %s (%v)", pattern, text, err)
+					return fmt.Errorf("want %s in %s (%w)", pattern, text, err)
 				}
 			}
 			return nil

@@ -47,7 +47,7 @@ func TestSubscriptionBehindRetention(t *testing.T) {
 				time.Sleep(11 * time.Second)
 				d.awaitWarnings("subscription_behind", 0)
 				d.nodes[0].cfg.Store.MaxAge = 3 * time.Second
-				d.nodes[0].restart()
+				d.nodes[0].restartAndConfirm()
 			}
 			time.Sleep(10 * time.Second)
 			if w := d.awaitWarnings("subscription_behind", 1)[0]; !strings.Contains(w.Text, `"0" to "/topic/s.a"`) {

@@ -3,6 +3,7 @@ package messaging_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"runtime/debug"
@@ -172,6 +173,24 @@ func (n *node) awaitReady() {
 func (n *node) restart() {
 	n.js.Conn().Close()
 	n.Stop()
+	n.start()
+	n.awaitReady()
+}
+
+// restartAndConfirm restarts a node whose new limits delete messages.
+func (n *node) restartAndConfirm() {
+	n.t.Helper()
+	n.js.Conn().Close()
+	n.Stop()
+	refused, err := connector.New(n.cfg)
+	if err == nil {
+		err = refused.Start(n.t.Context())
+	}
+	refusal, ok := errors.AsType[*connector.DropError](err)
+	if !ok {
+		n.t.Fatalf("got %v, want a refusal", err)
+	}
+	n.cfg.ConfirmDrop = refusal.Code
 	n.start()
 	n.awaitReady()
 }

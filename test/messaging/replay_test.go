@@ -49,7 +49,7 @@ func TestMaxMessages(t *testing.T) {
 		c.SendWithReceipt("DISCONNECT")
 		if a.cfg.NATS.URL == "" { // The streams of an external server keep their limits.
 			a.cfg.Store.MaxMessages = 2
-			a.restart()
+			a.restartAndConfirm()
 			expectStored("quiet 4 5")
 		}
 		c = b.connect()

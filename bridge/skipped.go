@@ -27,7 +27,7 @@ func (b *Bridge) resendSkipped(s storedtopic.SkippedMessage) error {
 	if s.Topic.Channel != "" {
 		meta := message.Metadata{Timestamp: s.Info.StoredAt.UnixMilli()}
 		send.Options.Expires = meta.ExpiresAtMillis(m.Header)
-		send.StoredHeaders = message.RecipientHeaders(m.Header, s.Info.Consumer)
+		send.StoredHeaders = message.RedeliveryHeaders(m.Header, s.Info.Consumer, s.Info.Sequence)
 		if err := store(); !errors.Is(err, stream.ErrQueueFull) {
 			return err
 		}

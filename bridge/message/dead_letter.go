@@ -32,6 +32,10 @@ const (
 // subscription that may deliver the message. STOMP clients cannot set it.
 const recipientHeader = "Nats-Stomp-Subscription"
 
+// firstSequenceHeader is the NATS header of a copy that stands for an earlier message of its stream. It holds the
+// sequence that clients see. STOMP clients cannot set it.
+const firstSequenceHeader = "Nats-Stomp-First-Seq"
+
 const (
 	// RejectedReason is the reason of a dead letter that a client has nacked with requeue:false.
 	RejectedReason = "rejected"
@@ -108,6 +112,22 @@ func RecipientHeaders(h nats.Header, consumer string) nats.Header {
 		headers[PossibleDuplicateHeader] = []string{"true"}
 	}
 	return headers
+}
+
+// RedeliveryHeaders is like RecipientHeaders for a copy of the message with the sequence seq. Clients see the copy as a
+// redelivery, with the same x-seq.
+func RedeliveryHeaders(h nats.Header, consumer string, seq uint64) nats.Header {
+	headers := RecipientHeaders(h, consumer)
+	headers[firstSequenceHeader] = []string{strconv.FormatUint(shownSequence(h, seq), 10)}
+	return headers
+}
+
+// shownSequence returns the x-seq of the message that is stored with the headers h and the sequence seq.
+func shownSequence(h nats.Header, seq uint64) uint64 {
+	if first := intHeader(h, firstSequenceHeader); first > 0 {
+		return uint64(first)
+	}
+	return seq
 }
 
 // IsForOtherConsumer reports whether a reader of a stream must skip a message because of RecipientHeaders. consumer is

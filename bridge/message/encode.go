@@ -106,7 +106,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		}
 	}
 	if meta.isStored() {
-		dst = meta.appendHeaders(dst)
+		dst = meta.appendHeaders(dst, h)
 	}
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, opts, h)
@@ -114,7 +114,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		dst = frame.AppendHeader(dst, v, "original-destination", senderSpelling(h, "/topic/"+virtualTopic))
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
-		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
+		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), shownSequence(h, meta.Sequence), 10), '\n')
 	}
 	if opts.showSubject && meta.isStored() && frame.Representable(v, subjectHeader, m.Subject) {
 		dst = frame.AppendHeader(dst, v, subjectHeader, m.Subject)
@@ -154,7 +154,7 @@ func AppendBrowseEnd(dst []byte, opts *DeliveryOptions, destination string) []by
 }
 
 // appendHeaders appends the headers that only stored messages have.
-func (meta *Metadata) appendHeaders(dst []byte) []byte {
+func (meta *Metadata) appendHeaders(dst []byte, h nats.Header) []byte {
 	if meta.Redelivered {
 		dst = append(dst, "redelivered:true\n"...)
 	}
@@ -163,7 +163,7 @@ func (meta *Metadata) appendHeaders(dst []byte) []byte {
 		dst = append(strconv.AppendUint(dst, meta.DeliveryCount, 10), '\n')
 	}
 	dst = append(dst, "x-seq:"...)
-	dst = append(strconv.AppendUint(dst, meta.Sequence, 10), '\n')
+	dst = append(strconv.AppendUint(dst, shownSequence(h, meta.Sequence), 10), '\n')
 	if meta.DueAtMillis > 0 {
 		dst = appendIntHeader(dst, stompDueHeader, meta.DueAtMillis)
 	}

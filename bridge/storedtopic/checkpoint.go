@@ -29,6 +29,8 @@ const (
 	checkpointKeyPrefix = "checkpoints."
 	// A consumer gets its first leader within firstElectionDuration, and its first checkpoint within maxUncheckedAge.
 	firstElectionDuration, maxUncheckedAge = 500 * time.Millisecond, time.Minute
+	// maxSavedWords limits the size of all checkpoint.Acked of a stream to about 100 KB. Further acks risk duplicates.
+	maxSavedWords = 8_192
 )
 
 // checkpoint is what is known about a consumer. It is stored with encoding/gob.
@@ -39,6 +41,8 @@ type checkpoint struct {
 	ElectedAt int64
 	// DoubtUntil, if not 0, is the last message that was unacked at that check. Floor stays until it is passed.
 	DoubtUntil uint64
+	// Acked holds the known acks above Floor, so that they outlast their node.
+	Acked stream.SequenceSet
 }
 
 // checkpoints holds the checkpoints of a stream by the result of checkpointID. The IDs are short, because all

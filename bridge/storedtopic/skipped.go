@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"math"
+	"reflect"
 	"slices"
 	"time"
 
@@ -21,7 +21,7 @@ import (
 
 // This file advances the checkpoints (see checkpoint.go). After an election, it lists the delivered messages above the
 // checkpoint that no node has acked. The new leader must be waiting for all of them. If it is not, they are sent to the
-// subscription again as new messages. The acks of a node that has stopped are unknown, so these can be duplicates.
+// subscription again as copies. The last acks of a crashed node are unknown, so these can be duplicates.
 
 const (
 	// acksSubject is the subject on which the nodes answer an ackQuery with the sequences that they have acked.
@@ -134,17 +134,29 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 	for i, info := range infos {
 		indexes[i] = i
 		points[i] = saved.of(s.CachedInfo(), info)
-		floors[stream.ConsumerKey{Stream: name, Consumer: info.Name}] = points[i].Floor
+		floors[consumerKey(info)] = points[i].Floor
+		m.cfg.Streams.Acks.Merge(consumerKey(info), points[i].Acked)
 	}
 	stream.InParallel(indexes, func(i int) { points[i], errs[i] = m.advance(ctx, points[i], infos[i]) })
 	updated := make(checkpoints, len(infos))
+	wordCount := 0
 	for i, info := range infos {
-		updated[checkpointID(info)] = points[i]
+		point := points[i]
+		point.Acked = m.cfg.Streams.Acks.After(consumerKey(info), point.Floor)
+		if wordCount+len(point.Acked) > maxSavedWords {
+			point.Acked = nil
+		}
+		wordCount += len(point.Acked)
+		updated[checkpointID(info)] = point
 	}
-	if !maps.Equal(saved, updated) {
+	if len(saved) != len(updated) || len(saved) > 0 && !reflect.DeepEqual(saved, updated) {
 		errs = append(errs, m.cfg.saveCheckpoints(ctx, name, updated, revision))
 	}
 	return errors.Join(errs...)
+}
+
+func consumerKey(info *jetstream.ConsumerInfo) stream.ConsumerKey {
+	return stream.ConsumerKey{Stream: info.Stream, Consumer: info.Name}
 }
 
 // advance returns the checkpoint that follows old. After an error, that is old itself.
@@ -186,7 +198,7 @@ func (m *Manager) findUnacked(ctx context.Context, info *jetstream.ConsumerInfo,
 	if err != nil {
 		return nil, err
 	}
-	key := stream.ConsumerKey{Stream: info.Stream, Consumer: info.Name}
+	key := consumerKey(info)
 	d, _ := m.cfg.durableOf(info)
 	err = stream.Scan(ctx, m.cfg.Broker, info.Stream, d.filters, firstSeq, lastSeq, math.MaxInt, func(msg *nats.Msg, seq uint64) {
 		if !m.cfg.Streams.Acks.Has(key, seq) && !message.IsForOtherConsumer(msg.Header, info.Name) {
@@ -253,8 +265,8 @@ func (m *Manager) removeAcked(ctx context.Context, key stream.ConsumerKey, seqs 
 	return seqs, ctx.Err()
 }
 
-// resendSkipped passes a subscription's messages to Config.Resend. It then acks them, because NATS may still be waiting
-// for some of them.
+// resendSkipped passes a subscription's messages to Config.Resend. NATS may still be waiting for some of them, and
+// delivers those in their place too.
 func (m *Manager) resendSkipped(ctx context.Context, key DurableKey, seqs []uint64) error {
 	d, err := m.fetchDurableState(ctx, key)
 	if err != nil {
@@ -288,14 +300,11 @@ func (m *Manager) resendSkipped(ctx context.Context, key DurableKey, seqs []uint
 			skipped.Topic = topic
 		}
 		if matches(skipped.Message, seq) {
-			err = m.cfg.Resend(skipped)
+			if err := m.cfg.Resend(skipped); err != nil {
+				return err
+			}
 		}
-		if err == nil {
-			err = m.cfg.Streams.Ack(stream.Delivery{Reply: ackSubjectOf(d.info, seq), Sequence: seq})
-		}
-		if err != nil {
-			return err
-		}
+		m.cfg.Streams.LogAck(ackSubjectOf(d.info, seq)) // The copy has taken its place.
 	}
 	return nil
 }

@@ -13,12 +13,14 @@ import (
 // ConsumerKey names a consumer.
 type ConsumerKey struct{ Stream, Consumer string }
 
-// AckLog remembers the messages that this node has acked for the durable subscriptions on external NATS. Package
+// SequenceSet is a set of stream sequences. A sequence is bit seq%64 of the word with the key seq/64.
+type SequenceSet map[uint64]uint64
+
+// AckLog remembers the messages that have been acked for the durable subscriptions on external NATS. Package
 // storedtopic uses it to find the messages that NATS wrongly takes for acked. It is safe for concurrent use.
 type AckLog struct {
-	mu sync.Mutex
-	// words has a set of sequences for each consumer. A sequence is bit seq%64 of the word with the key seq/64.
-	words map[ConsumerKey]map[uint64]uint64
+	mu    sync.Mutex
+	words map[ConsumerKey]SequenceSet
 }
 
 // LogAck adds the ack that is about to be sent to ackSubject to c.Acks, if it belongs there.
@@ -27,16 +29,48 @@ func (c *Client) LogAck(ackSubject string) {
 		return
 	}
 	info, _ := message.ParseAckSubject(ackSubject)
-	key, l := ConsumerKey{info.Stream, info.Consumer}, &c.Acks
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	c.Acks.mu.Lock()
+	defer c.Acks.mu.Unlock()
+	c.Acks.setOf(ConsumerKey{info.Stream, info.Consumer})[info.Sequence/64] |= 1 << (info.Sequence % 64)
+}
+
+// setOf returns the set of a consumer, and creates it if necessary. The caller holds l.mu.
+func (l *AckLog) setOf(key ConsumerKey) SequenceSet {
 	if l.words == nil {
-		l.words = make(map[ConsumerKey]map[uint64]uint64)
+		l.words = make(map[ConsumerKey]SequenceSet)
 	}
 	if l.words[key] == nil {
-		l.words[key] = make(map[uint64]uint64)
+		l.words[key] = make(SequenceSet)
 	}
-	l.words[key][info.Sequence/64] |= 1 << (info.Sequence % 64)
+	return l.words[key]
+}
+
+// Merge adds the acks of other nodes.
+func (l *AckLog) Merge(key ConsumerKey, acked SequenceSet) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for index, word := range acked {
+		l.setOf(key)[index] |= word
+	}
+}
+
+// After returns a copy of a consumer's acks above floor, or nil if there are none.
+func (l *AckLog) After(key ConsumerKey, floor uint64) (acked SequenceSet) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for index, word := range l.words[key] {
+		if index == floor/64 {
+			word &^= 2<<(floor%64) - 1
+		}
+		if index < floor/64 || word == 0 {
+			continue
+		}
+		if acked == nil {
+			acked = make(SequenceSet)
+		}
+		acked[index] = word
+	}
+	return acked
 }
 
 // Has reports whether the ack of a message is in the log.

@@ -228,14 +228,17 @@ func TestRestartedServerSkipsMessages(t *testing.T) {
 				if f.Get("redelivered") != "true" {
 					t.Errorf("the repeat is not flagged: %s", f)
 				}
+				if n, _ := strconv.Atoi(string(f.Body)); tt.deadLetterQueue == "" && f.Get("x-seq") != strconv.Itoa(n+1) {
+					t.Errorf("the repeat has another sequence: %s", f)
+				}
 				want = slices.DeleteFunc(want, func(body string) bool { return body == string(f.Body) })
 			}
 		})
 	}
 }
 
-// TestElectionRepeatsNoAckedMessage lets the workers of two nodes ack all messages but the first. After an election,
-// the trimmer deletes them as soon as the first is acked too.
+// TestElectionRepeatsNoAckedMessage lets the workers of two nodes ack all messages but the first, and restarts one of
+// them. After an election, the trimmer deletes the messages as soon as the first is acked too.
 func TestElectionRepeatsNoAckedMessage(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, externalCluster, allowDurableTopics)
@@ -252,6 +255,7 @@ func TestElectionRepeatsNoAckedMessage(t *testing.T) {
 		}
 		worker.SendWithReceipt("DISCONNECT")
 	}
+	d.nodes[1].restart()
 	consumer := d.onlyConsumer(durableStreamName)
 	consumer.elect(d.servers[consumer.follower()])
 	holder.SendWithReceipt("ACK", "id", held)

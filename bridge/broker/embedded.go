@@ -74,7 +74,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	}
 	var checkedBytes atomic.Int64
 	defer LogProgress(b.log, "checking files", "bytes", &checkedBytes)()
-	if err := b.inspectStore(); err != nil {
+	if err := b.inspectStore(b.encryption(opts)); err != nil {
 		return nil, err
 	}
 	hasCrashed := !nodestore.HasFileList(dir)

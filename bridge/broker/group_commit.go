@@ -29,7 +29,7 @@ func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jets
 // inspectStore examines the store directory before the server starts. After an unclean stop, it drops the store's files
 // from the page cache. If a sync failed in the previous run, the cache may hold data that never reached the disk, and
 // the server must not read that data. It then replays the journal, so nothing may read a message block before it.
-func (b *Broker) inspectStore() (err error) {
+func (b *Broker) inspectStore(e nodestore.Encryption) (err error) {
 	hasCrashed := !b.watermarks.WasCleanShutdown && !b.IsCluster()
 	if hasCrashed {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +43,7 @@ func (b *Broker) inspectStore() (err error) {
 		if b.streamsToRepair, err = nodestore.PrepareAfterCrash(b.storeDir); err != nil {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
-		b.StoreGaps = fsync.FindGaps(jetStreamDir(b.storeDir))
+		b.StoreGaps = fsync.FindGaps(jetStreamDir(b.storeDir), e.CryptBlock)
 	}
 	b.isStoreInRAM, err = fsync.IsOnRAMFileSystem(b.storeDir)
 	return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,6 +42,36 @@ func TestBlockWithoutKey(t *testing.T) {
 	must(t, err)
 	_, err = s.GetMsg(t.Context(), 1)
 	must(t, err)
+}
+
+// TestGapInEncryptedStore starts a store that has lost the end of its first block, but not the second block. The
+// recovery of transactions needs to know that.
+func TestGapInEncryptedStore(t *testing.T) {
+	t.Parallel()
+	for _, cipher := range []string{"chacha", "aes"} {
+		cfg := testConfig(t)
+		cfg.Embedded.ConfigFile = rig.WriteFile(t, "nats.conf", "jetstream: {key: secret, cipher: "+cipher+"}")
+		blocks := filepath.Join(streamDir(cfg, "S"), "msgs")
+		var firstOfSecondBlock uint64
+		runAndCrash(t, cfg, func(js jetstream.JetStream) error {
+			for {
+				ack, err := js.Publish(t.Context(), "S", make([]byte, 500_000))
+				if err != nil {
+					return err
+				}
+				if _, err := os.Stat(filepath.Join(blocks, "2.blk")); err == nil {
+					firstOfSecondBlock = ack.Sequence
+					return nil
+				}
+			}
+		})
+		must(t, os.Truncate(filepath.Join(blocks, "1.blk"), 600_000))
+		b := startBroker(t, cfg)
+		if got := b.StoreGaps["S"]; !slices.Equal(got, []uint64{firstOfSecondBlock}) {
+			t.Errorf("%s: got gaps before %v, want one before %d", cipher, got, firstOfSecondBlock)
+		}
+		stopBroker(t, b, nil)
+	}
 }
 
 // TestFailedCreationOfBlockIsNoticed empties a stream whose next block cannot be created. The server stops the stream

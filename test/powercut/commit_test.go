@@ -38,9 +38,9 @@ const (
 // transaction is stored completely or not at all, that every confirmed transaction is stored, and that the
 // transactions of each worker keep their order.
 func TestCommitsOverPowerCuts(t *testing.T) {
-	for _, name := range []string{"xfs", "ext4", "xfs small blocks", "ext4 small blocks", "xfs encrypted"} {
+	for _, name := range []string{"xfs", "ext4", "xfs small blocks", "ext4 small blocks", "xfs small blocks encrypted"} {
 		t.Run(name, func(t *testing.T) {
-			fsType, hasSmallBlocks := strings.Fields(name)[0], strings.HasSuffix(name, " small blocks")
+			fsType, hasSmallBlocks := strings.Fields(name)[0], strings.Contains(name, " small blocks")
 			minNewBlocks := 1
 			if hasSmallBlocks {
 				t.Setenv(testserver.SmallBlocksEnvVar, "1")

@@ -17,6 +17,9 @@ const (
 	TombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
 )
 
+// DecryptFunc decrypts the block with the given number in place, if it is encrypted. It returns false if it lacks the key.
+type DecryptFunc func(streamDir string, number int, block []byte) bool
+
 // FindGaps finds the places where a power cut may have lost messages although later ones survived. For each affected
 // stream in natstomp's account, it returns the first sequence after each gap, in ascending order. storeDir is the
 // "jetstream" directory of a server that is not running. Unreadable files are left for the server to report.
@@ -26,12 +29,12 @@ const (
 //
 // Compaction leaves the same kind of gap where messages were consumed. A gap therefore never justifies deleting the
 // only copy of a message.
-func FindGaps(storeDir string) map[string][]uint64 {
+func FindGaps(storeDir string, decrypt DecryptFunc) map[string][]uint64 {
 	gaps := make(map[string][]uint64)
 	streamsDir := filepath.Join(storeDir, globalAccountStreamsDir)
 	streamDirs, _ := os.ReadDir(streamsDir)
 	for _, st := range streamDirs {
-		if seqs := findGapsInBlocks(filepath.Join(streamsDir, st.Name(), blockDirName)); len(seqs) > 0 {
+		if seqs := findGapsInBlocks(filepath.Join(streamsDir, st.Name()), decrypt); len(seqs) > 0 {
 			gaps[st.Name()] = seqs
 		}
 	}
@@ -44,8 +47,8 @@ const gapSearchBytes = 32 << 20
 
 // findGapsInBlocks searches backward from the newest block. A missing block is not a gap: JetStream has removed it
 // because its messages were consumed.
-func findGapsInBlocks(path string) (seqs []uint64) {
-	dir := trackedDir{path: path, shouldSync: isBlockFile}
+func findGapsInBlocks(streamDir string, decrypt DecryptFunc) (seqs []uint64) {
+	dir := trackedDir{path: filepath.Join(streamDir, blockDirName), shouldSync: isBlockFile}
 	if _, err := dir.refreshListing(); err != nil || len(dir.fileNames) < 2 {
 		return nil
 	}
@@ -55,6 +58,9 @@ func findGapsInBlocks(path string) (seqs []uint64) {
 		block, err := os.ReadFile(dir.filePath(name))
 		if err != nil {
 			break
+		}
+		if !decrypt(streamDir, blockNumber(name), block) {
+			block = nil // The key of a new block can be missing too.
 		}
 		firstSeq, lastSeq := sequenceRange(block)
 		if nextSeq > 0 && nextSeq != lastSeq+1 {

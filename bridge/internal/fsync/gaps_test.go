@@ -45,7 +45,8 @@ func TestFindGaps(t *testing.T) {
 					err = errors.Join(err, os.Truncate(path, size))
 				}
 			}
-			if got := FindGaps(dir)["Q"]; err != nil || !slices.Equal(got, tt.want) {
+			isPlain := func(string, int, []byte) bool { return true }
+			if got := FindGaps(dir, isPlain)["Q"]; err != nil || !slices.Equal(got, tt.want) {
 				t.Errorf("got %v and the error %v, want %v", got, err, tt.want)
 			}
 		})

@@ -64,9 +64,9 @@ func (e Encryption) openKeyFile(keyFile []byte, owner string) (seed []byte) {
 	return seed
 }
 
-// cryptBlock decrypts or encrypts a block of a stream in place, and reports whether it has the key. Without
+// CryptBlock decrypts or encrypts a block of a stream in place, and reports whether it has the key. Without
 // encryption, it changes nothing and returns true.
-func (e Encryption) cryptBlock(streamDir string, number int, block []byte) bool {
+func (e Encryption) CryptBlock(streamDir string, number int, block []byte) bool {
 	if !e.IsEnabled {
 		return true
 	}

@@ -20,11 +20,11 @@ func RemoveFalseTombstones(dir string, e Encryption) (err error) {
 		var lastMessageSeq uint64
 		for _, number := range blockNumbers(streamDir) {
 			block, readErr := os.ReadFile(blockPath(streamDir, number))
-			if readErr != nil || !e.cryptBlock(streamDir, number, block) {
+			if readErr != nil || !e.CryptBlock(streamDir, number, block) {
 				continue // FindDamage or the server reports the file.
 			}
 			size := len(block)
-			if block, lastMessageSeq = dropFalseTombstones(block, lastMessageSeq); len(block) < size && e.cryptBlock(streamDir, number, block) {
+			if block, lastMessageSeq = dropFalseTombstones(block, lastMessageSeq); len(block) < size && e.CryptBlock(streamDir, number, block) {
 				err = errors.Join(err, fsync.WriteFile(blockPath(streamDir, number), block))
 			}
 		}

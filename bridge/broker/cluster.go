@@ -62,6 +62,8 @@ type embeddedCluster struct {
 	wasCompared atomic.Bool
 	loss        atomic.Pointer[error]
 	hold        replicaHold
+	// peerHeldUntilNanos is when the latest call of NoteHeldReplicas ceases to have an effect, in Unix time.
+	peerHeldUntilNanos atomic.Int64
 }
 
 // IsCluster reports whether the embedded server is part of a cluster.

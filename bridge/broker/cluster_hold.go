@@ -83,6 +83,17 @@ func (b *Broker) HasHeldReplicas() bool {
 	return len(b.UncheckedGroups) > 0 && !b.cluster.wasCompared.Load() && len(b.cluster.hold.update()) > 0
 }
 
+// NoteHeldReplicas records that another node has reported held replicas. The report counts for ttl.
+func (b *Broker) NoteHeldReplicas(ttl time.Duration) {
+	b.cluster.peerHeldUntilNanos.Store(time.Now().Add(ttl).UnixNano())
+}
+
+// MayHaveDamagedReplica reports whether a replica that lacks messages may respond to a Direct Get. A caller that must
+// miss no message has to ask the leader then.
+func (b *Broker) MayHaveDamagedReplica() bool {
+	return b.IsCluster() && (time.Now().UnixNano() < b.cluster.peerHeldUntilNanos.Load() || b.HasHeldReplicas())
+}
+
 // update holds and releases the server's Raft groups, and returns the groups of the held streams by stream name.
 func (h *replicaHold) update() (nodeByStream map[string]server.RaftNode) {
 	h.mu.Lock()

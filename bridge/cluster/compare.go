@@ -113,6 +113,9 @@ func (m *Monitor) handleSample(msg *nats.Msg) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.samples.add(s)
+	if s.HasHeldReplicas {
+		m.cfg.Broker.NoteHeldReplicas(2 * inspectInterval(m.store.StreamCount))
+	}
 }
 
 // findDifferentReplicas adds a problem for each stream whose replicas differ according to any node.

@@ -133,6 +133,10 @@ func (s *Store) addLedStream(stream *server.StreamDetail) {
 	}
 }
 
+func inspectInterval(streamCount int) time.Duration {
+	return max(minInspectInterval, time.Duration(streamCount)*inspectIntervalPerStream)
+}
+
 // watchStore keeps m.store up to date until ctx is done. It has its own goroutine, so that a slow disk does not delay
 // the reports and make the node look down.
 func (m *Monitor) watchStore(ctx context.Context) {
@@ -155,7 +159,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 			m.cfg.Broker.RecordComparison(loss)
 		}
 		isHealthy := store.IsCurrent && store.IncompleteCount == 0
-		interval := max(minInspectInterval, time.Duration(store.StreamCount)*inspectIntervalPerStream)
+		interval := inspectInterval(store.StreamCount)
 		if !isHealthy || store.StreamCount == 0 {
 			interval /= 2
 		}

@@ -110,6 +110,7 @@ func (n *Node) deliverFromStream(q *queue) {
 	// A replica may still have messages that were acked on another node just now.
 	needsLeader := n.cfg.Broker.IsShared() && cursor < q.maybeDeliveredUpTo
 	n.mu.Unlock()
+	needsLeader = needsLeader || n.cfg.Broker.MayHaveDamagedReplica()
 	var err error
 	switch {
 	case messages <= 0:

@@ -44,6 +44,7 @@ func (c *cursor) readPage(ctx context.Context, maxMessages, maxBytes int,
 		}
 		return err
 	}
+	c.usesDirectGet = c.usesDirectGet && !c.broker.MayHaveDamagedReplica()
 	if c.usesDirectGet {
 		count := int(min(uint64(maxMessages), c.lastSeq-c.nextSeq+1))
 		request := BatchRequest{Sequence: c.nextSeq, Subject: c.filter, MaxMessages: count, MaxBytes: maxBytes}

@@ -108,6 +108,31 @@ func TestCrashedNodeRefusesLeadership(t *testing.T) {
 	consumeOrders(t, nodes[2])
 }
 
+// TestCrashedNodeReadsFromLeader browses a queue on a node that lacks a block.
+func TestCrashedNodeReadsFromLeader(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := startWithOrders(t, 2)
+	nodes[2].Kill()
+	removeBlock(t, nodes[2], 2)
+	stopNode(t, nodes[1]) // With two witnesses, the node would exit.
+	restartNodes(t, nodes[2])
+	testserver.WaitUntilReady(t, nodes[2])
+	nc, _ := connectNative(t, nodes[2].NATSURL)
+	poll.True(t, "the damaged replica responds to reads", func() bool {
+		request := fmt.Appendf(nil, `{"seq": %d}`, ordersCount)
+		m, err := nc.Request("$JS.API.DIRECT.GET."+rig.QueueStream("orders"), request, nats.DefaultTimeout)
+		return err == nil && m.Header.Get("Status") == "404"
+	})
+	c := rig.Connect(t, nodes[2].TCPAddr)
+	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/orders", "browser", "true")
+	for seq := range 2 * ordersCount {
+		if got := c.ExpectFrame("MESSAGE").Get("x-seq"); got != strconv.Itoa(seq+1) {
+			t.Fatalf("got message %s, want %d", got, seq+1)
+		}
+	}
+}
+
 // TestCrashedNodeHasLongestLog starts a node that lacks a block together with one that Raft cannot elect.
 func TestCrashedNodeHasLongestLog(t *testing.T) {
 	tier.Long(t)

@@ -134,7 +134,7 @@ func (b *Broker) ListSubjects(ctx context.Context, stream, filter string) (*jets
 
 // AllSubjects returns the number of messages on each subject of a stream, however many subjects there are.
 func (b *Broker) AllSubjects(ctx context.Context, stream string) (map[string]uint64, error) {
-	if !b.IsShared() && b.hasVerifiedServer() { // The API would sort all subjects again for each page.
+	if b.CanReadStore() { // The API would sort all subjects again for each page.
 		if store := findStreamStore(b.srv, stream); store != nil {
 			return store.SubjectsTotals(">"), nil
 		}

@@ -69,7 +69,7 @@ func (b *Broker) repeatRemovals() {
 
 // findOwnFileStore returns the store of a stream if a single node keeps it in files, and otherwise nil.
 func (b *Broker) findOwnFileStore(stream string) server.StreamStore {
-	if b.IsShared() || !b.hasVerifiedServer() {
+	if !b.CanReadStore() {
 		return nil
 	}
 	if store := findStreamStore(b.srv, stream); store != nil && store.Type() == server.FileStorage {

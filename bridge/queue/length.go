@@ -6,14 +6,12 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -207,14 +205,9 @@ func (m *lengthMeter) findRemoved(ctx context.Context, pages []meterPage, remove
 }
 
 // countFrom returns the number of messages in the queue whose sequence is at least firstSeq.
-func (m *lengthMeter) countFrom(ctx context.Context, firstSeq uint64) (count int64, err error) {
-	request := stream.BatchRequest{Sequence: firstSeq, Subject: m.subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
-	_, err = stream.GetBatch(ctx, m.broker, m.stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
-		laterCount, err := strconv.ParseInt(message.LastHeaderValue(msg.Header, "Nats-Num-Pending"), 10, 64)
-		count = laterCount + 1
-		return err
-	})
-	return count, err
+func (m *lengthMeter) countFrom(ctx context.Context, firstSeq uint64) (int64, error) {
+	count, err := stream.CountFrom(ctx, m.broker, m.stream, m.subject, firstSeq)
+	return int64(count), err
 }
 
 // findLastToDrop returns the sequence of the newest message that does not fit into maxBodyBytes together with all later

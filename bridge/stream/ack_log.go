@@ -10,9 +10,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-// ConsumerKey names a consumer.
-type ConsumerKey struct{ Stream, Consumer string }
-
 // SequenceSet is a set of stream sequences. A sequence is bit seq%64 of the word with the key seq/64.
 type SequenceSet map[uint64]uint64
 

@@ -92,6 +92,25 @@ func (c *Client) checkSafeToSend(binding *router.Binding) error {
 	return err
 }
 
+// CheckBoundConfig returns the result of check for the configuration of the stream that a binding names. It reads the
+// configuration once, and again after check has failed.
+func (c *Client) CheckBoundConfig(binding *router.Binding, check func(*jetstream.StreamConfig) error) error {
+	cfg, err := c.boundConfigs.Get(binding.Stream, func() (*jetstream.StreamConfig, error) {
+		s, err := c.FindStream(binding.Stream)
+		if err != nil {
+			return nil, BindingError(binding, err)
+		}
+		return &s.CachedInfo().Config, nil
+	})
+	if err == nil {
+		err = check(cfg)
+	}
+	if err != nil {
+		c.boundConfigs.forget(binding.Stream)
+	}
+	return err
+}
+
 // IsUnsafeConsumer reports whether a restarted server can take a bound consumer's unacked messages for acked (see
 // TestServerLosesUnackedMessages). natstomp cannot find those, because native clients may have acked them.
 func (c *Client) IsUnsafeConsumer(info *jetstream.ConsumerInfo) bool {

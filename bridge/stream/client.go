@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/dispatch"
@@ -71,6 +72,8 @@ type Client struct {
 	checkedBindings Cache[bool]    // the destinations whose bindings have passed CheckBoundSubjects
 	safeBindings    Cache[bool]    // the destinations whose bindings have passed checkSafeToSend
 
+	boundConfigs Cache[*jetstream.StreamConfig] // by stream name; see CheckBoundConfig
+
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator
 
@@ -127,7 +130,7 @@ func New(cfg Config) *Client {
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
 	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.ControlConn}
-	c.dueTimers.stop, c.dueTimers.byConsumer = make(chan struct{}), map[consumerKey]*dueTimer{}
+	c.dueTimers.stop, c.dueTimers.byConsumer = make(chan struct{}), map[ConsumerKey]*dueTimer{}
 	return c
 }
 

@@ -95,7 +95,8 @@ func (h *dueHeap) Pop() any {
 	return p
 }
 
-type consumerKey struct{ Stream, Consumer string }
+// ConsumerKey names a consumer.
+type ConsumerKey struct{ Stream, Consumer string }
 
 // dueTimers holds a dueTimer for each consumer that has postponed messages.
 type dueTimers struct {
@@ -105,12 +106,12 @@ type dueTimers struct {
 	restored    restoredRetries
 
 	mu         sync.Mutex
-	byConsumer map[consumerKey]*dueTimer // guarded by mu
+	byConsumer map[ConsumerKey]*dueTimer // guarded by mu
 }
 
 // dueTimer requeues the postponed messages of one consumer. Its goroutine runs for as long as it has any.
 type dueTimer struct {
-	consumerKey
+	ConsumerKey
 	client        *Client
 	wake          chan struct{}
 	notFoundCount int // only the goroutine uses it
@@ -139,7 +140,7 @@ func (c *Client) Postpone(m *nats.Msg, info *message.DeliveryInfo) (isPostponed 
 func (c *Client) postpone(ackSubject string, p postponement) {
 	if info, ok := message.ParseAckSubject(ackSubject); ok {
 		p.Sequence = info.Sequence
-		c.addToDueTimer(consumerKey{info.Stream, info.Consumer}, p)
+		c.addToDueTimer(ConsumerKey{info.Stream, info.Consumer}, p)
 	}
 }
 
@@ -160,7 +161,7 @@ func (c *Client) planRetry(d Delivery, dueAt time.Time) (payload []byte, postpon
 }
 
 // addToDueTimer adds all of the messages, or none if the Client has stopped.
-func (c *Client) addToDueTimer(key consumerKey, messages ...postponement) (ok bool) {
+func (c *Client) addToDueTimer(key ConsumerKey, messages ...postponement) (ok bool) {
 	timers := &c.dueTimers
 	timers.mu.Lock()
 	defer timers.mu.Unlock()
@@ -171,7 +172,7 @@ func (c *Client) addToDueTimer(key consumerKey, messages ...postponement) (ok bo
 	}
 	t := timers.byConsumer[key]
 	if t == nil {
-		t = &dueTimer{consumerKey: key, client: c, wake: make(chan struct{}, 1)}
+		t = &dueTimer{ConsumerKey: key, client: c, wake: make(chan struct{}, 1)}
 		timers.byConsumer[key] = t
 		defer timers.wg.Go(t.run)
 	}
@@ -190,7 +191,7 @@ func (c *Client) addToDueTimer(key consumerKey, messages ...postponement) (ok bo
 // PendingRetries implements dispatch.Config.PendingRetries.
 func (c *Client) PendingRetries(streamName, consumerName string, createdAt time.Time) (sequences []uint64) {
 	c.dueTimers.mu.Lock()
-	t := c.dueTimers.byConsumer[consumerKey{streamName, consumerName}]
+	t := c.dueTimers.byConsumer[ConsumerKey{streamName, consumerName}]
 	c.dueTimers.mu.Unlock()
 	if t == nil {
 		return nil
@@ -244,7 +245,7 @@ func (t *dueTimer) removeIfEmpty() (isEmpty bool) {
 	timers.mu.Lock() // This also keeps t.added from changing.
 	defer timers.mu.Unlock()
 	if isEmpty = len(t.added)+len(t.unsent)+len(t.waiting) == 0; isEmpty {
-		delete(timers.byConsumer, t.consumerKey)
+		delete(timers.byConsumer, t.ConsumerKey)
 	}
 	return isEmpty
 }

@@ -18,7 +18,7 @@ import (
 const RetryMarkerPrefix = "retry."
 
 type retryKey struct {
-	consumerKey
+	ConsumerKey
 	sequence uint64
 }
 
@@ -32,7 +32,7 @@ type restoredRetries struct {
 func (c *Client) RestoreRetries(retries []broker.Retry) {
 	restored := &c.dueTimers.restored
 	for _, r := range retries {
-		restored.byKey.Store(retryKey{consumerKey{r.Stream, r.Consumer}, r.Sequence}, r)
+		restored.byKey.Store(retryKey{ConsumerKey{r.Stream, r.Consumer}, r.Sequence}, r)
 		restored.lastDueAt = max(restored.lastDueAt, r.DueAt)
 	}
 }
@@ -42,7 +42,7 @@ func (r *restoredRetries) take(info *message.DeliveryInfo) (dueAt int64) {
 	if r.lastDueAt == 0 || r.lastDueAt <= time.Now().UnixNano() {
 		return 0
 	}
-	value, _ := r.byKey.LoadAndDelete(retryKey{consumerKey{info.Stream, info.Consumer}, info.Sequence})
+	value, _ := r.byKey.LoadAndDelete(retryKey{ConsumerKey{info.Stream, info.Consumer}, info.Sequence})
 	retry, _ := value.(broker.Retry)
 	isNewSubscription := info.Consumer != DurableName && info.DeliveryCount == 1
 	if isNewSubscription || info.StoredAt.UnixNano() > retry.SavedAt {

@@ -20,7 +20,7 @@ const (
 
 // handover passes postponed messages from a stopping node to another one. It is encoded with encoding/gob.
 type handover struct {
-	Consumer consumerKey
+	Consumer ConsumerKey
 	Messages []postponement
 }
 
@@ -54,7 +54,7 @@ func (t *dueTimer) handOver() {
 		isAccepted := false
 		if prefersPeer {
 			var data bytes.Buffer
-			_ = gob.NewEncoder(&data).Encode(handover{t.consumerKey, chunk}) // A handover can always be encoded.
+			_ = gob.NewEncoder(&data).Encode(handover{t.ConsumerKey, chunk}) // A handover can always be encoded.
 			response, err := b.ControlConn.RequestWithContext(ctx, handoverSubject, data.Bytes())
 			if err != nil && !errors.Is(err, nats.ErrNoResponders) {
 				return // The other node may have the messages.

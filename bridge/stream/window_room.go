@@ -56,13 +56,13 @@ func (w *PublishWindow) Admit(messageCount, byteCount int, length Length) error 
 	if limit != nil && !limit.rejectsOverflow {
 		limit = nil
 	}
-	return w.admit(messageCount, byteCount, length, limit)
+	return w.admit(messageCount, byteCount, 0, length, limit)
 }
 
 // AdmitWithoutDrop is like Admit, but also returns ErrQueueFull if the queue would drop its oldest messages to make
 // room. The caller must hold a claim, so that other publishes wait while the queue is measured.
 func (w *PublishWindow) AdmitWithoutDrop(messageCount, byteCount int, length Length) error {
-	return w.admit(messageCount, byteCount, length, w.lengthLimit.Load())
+	return w.admit(messageCount, byteCount, 0, length, w.lengthLimit.Load())
 }
 
 // AdmitLeaving is like Admit for a stream that rejects messages at its size limit and has no length limit. It always
@@ -70,24 +70,13 @@ func (w *PublishWindow) AdmitWithoutDrop(messageCount, byteCount int, length Len
 func (w *PublishWindow) AdmitLeaving(messageCount, byteCount int, spareBytes int64) error {
 	endClaim := w.Claim(0)
 	defer endClaim()
-	if !w.lockAdmission() {
-		return broker.ErrTimeout
+	if m := w.lastMeasurement.Load(); m != nil && m.info.Config.Discard != jetstream.DiscardNew {
+		w.lastMeasurement.CompareAndSwap(m, &roomMeasurement{info: m.info}) // The stream has changed, so measure it again.
 	}
-	defer func() { <-w.admission }()
-	var err error
-	if info := w.LastInfo(); info != nil && info.Config.Discard != jetstream.DiscardNew {
-		err = w.measure() // The stream has changed since.
-	}
-	if err == nil {
-		err = w.checkRoom(int64(byteCount) + spareBytes)
-	}
-	if err == nil && !w.Acquire(messageCount, byteCount) {
-		err = ErrStreamDeleted
-	}
-	return err
+	return w.admit(messageCount, byteCount, spareBytes, Length{}, nil)
 }
 
-func (w *PublishWindow) admit(messageCount, byteCount int, length Length, limit *lengthLimit) (err error) {
+func (w *PublishWindow) admit(messageCount, byteCount int, spareBytes int64, length Length, limit *lengthLimit) (err error) {
 	if w.claimCount.Load() == 0 && limit == nil {
 		if !w.Acquire(messageCount, byteCount) {
 			return ErrStreamDeleted
@@ -103,7 +92,7 @@ func (w *PublishWindow) admit(messageCount, byteCount int, length Length, limit 
 	}
 	defer func() { <-w.admission }()
 	if w.claimCount.Load() > 0 {
-		err = w.checkRoom(int64(byteCount))
+		err = w.checkRoom(int64(byteCount) + spareBytes)
 	}
 	if err == nil && limit != nil {
 		err = w.takeLength(limit, length)

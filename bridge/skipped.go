@@ -36,9 +36,16 @@ func (b *Bridge) resendSkipped(s storedtopic.SkippedMessage) error {
 	if !ok {
 		return fmt.Errorf("the subject of message %d in stream %s does not map to a destination", s.Info.Sequence, s.Info.Stream)
 	}
-	send.Route = dlq
 	send.Options.Expires = 0
 	send.StoredHeaders = message.DeadLetterHeaders(m.Header, message.ReturnedReason, origin)
 	message.SetDeadLetterSubscription(send.StoredHeaders, &s.Info, m.Subject)
+	target, _ := b.Queues.DeadLetterTarget(s.Source)
+	if route, err := b.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
+		send.Route = route
+		if err := store(); !errors.Is(err, stream.ErrQueueFull) {
+			return err
+		}
+	}
+	send.Route = dlq
 	return store()
 }

@@ -151,7 +151,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		IsSingleNode:           !cfg.NATS.External() && !cfg.Cluster.Enabled(),
-		DurableMaxAge:          cfg.Store.DurableMaxAge,
+		Store:                  cfg.Store,
 		OverflowThresholdBytes: cfg.overflowThresholdBytes(),
 		DefaultHostName:        router.HostNamed(cfg.Destinations.DefaultHost).Name(),
 	}

@@ -44,7 +44,7 @@ type trackedStream struct {
 
 // track records that a message has been saved.
 func (t *trackedStream) track(m *archive.Header) {
-	if !strings.HasPrefix(m.Name, internalSubjectPrefix) {
+	if isMessageSubject(m.Name) {
 		t.messages.add(m.Sequence)
 	}
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -76,6 +77,14 @@ func (n *Node) readNamedConsumers(ctx context.Context, streamName string, isAske
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return strings.HasPrefix(name, stream.OrderedConsumerPrefix) || !isAsked(name)
 	})
+	var findDoubt storedtopic.DoubtFinder
+	err = n.streams.Retry(func(ctx context.Context) (err error) {
+		findDoubt, err = n.cfg.Bridge.StoredTopics.LoadDoubts(ctx, streamName)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the checkpoints of the subscriptions: %w", err)
+	}
 	// A server that is starting may report that an existing consumer was not found, so ask several times.
 	for attempt := 1; ; attempt++ {
 		var (
@@ -83,7 +92,7 @@ func (n *Node) readNamedConsumers(ctx context.Context, streamName string, isAske
 			missingNames []string
 		)
 		err := stream.TryInParallel(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
-			c, err := n.readConsumer(streamName, name)
+			c, err := n.readConsumer(streamName, name, findDoubt)
 			if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 				if isRequired(name) {
 					return fmt.Errorf("reading consumer %s: %w", name, err)
@@ -127,7 +136,7 @@ func (n *Node) checkAreDeleted(streamName string, missingNames []string, isRequi
 // isSubscriptionName reports whether a consumer is a durable subscription.
 func isSubscriptionName(name string) bool { return strings.HasPrefix(name, storedtopic.ConsumerPrefix) }
 
-func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerState, error) {
+func (n *Node) readConsumer(streamName, name string, findDoubt storedtopic.DoubtFinder) (server.SnapshotConsumerState, error) {
 	var info struct {
 		broker.APIResponse
 		server.ConsumerInfo
@@ -138,11 +147,17 @@ func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerSta
 	if err != nil {
 		return server.SnapshotConsumerState{}, err
 	}
-	// JetStream does not say which of the messages after the ack floor are acked.
-	position := server.SequencePair{Consumer: info.AckFloor.Consumer, Stream: storedtopic.DurableAckFloor(info.AckFloor.Stream, info.Config.Metadata)}
-	if info.NumAckPending == 0 && info.Delivered.Consumer == info.AckFloor.Consumer {
-		position.Stream = max(position.Stream, info.Delivered.Stream)
+	clientInfo := &jetstream.ConsumerInfo{}
+	data, _ := json.Marshal(info.ConsumerInfo) // It has been decoded from JSON.
+	if err := json.Unmarshal(data, clientInfo); err != nil {
+		return server.SnapshotConsumerState{}, err
 	}
+	// JetStream does not say which of the messages after the ack floor are acked.
+	position := server.SequencePair{Consumer: info.AckFloor.Consumer, Stream: stream.AckFloor(clientInfo)}
+	if floor, isInDoubt := findDoubt(clientInfo); isInDoubt {
+		position.Stream = min(position.Stream, floor)
+	}
+	position.Stream = storedtopic.DurableAckFloor(position.Stream, info.Config.Metadata)
 	maps.DeleteFunc(info.Config.Metadata, isServerMetadata)
 	return server.SnapshotConsumerState{ConsumerConfig: info.Config, ConsumerState: &server.ConsumerState{Delivered: position, AckFloor: position}}, nil
 }

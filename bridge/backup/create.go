@@ -254,7 +254,8 @@ func (c *creation) saveSnapshot(ctx context.Context, info *jetstream.StreamInfo)
 		t.firstSeq, t.lastSeq = in.state.FirstSeq, in.state.LastSeq
 		out := newSnapshotWriter(entry, in.state)
 		for m, data := range in.messages() {
-			if out.write(m, data); out.err != nil {
+			out.write(m, data)
+			if out.err != nil {
 				return out.err
 			}
 			t.track(m)

@@ -34,9 +34,6 @@ type pauseRequest struct {
 	Resume    bool
 	// CheckReplicas asks for pauseResponse.IsBehind.
 	CheckReplicas bool
-	// SuspendSweeps makes the node leave expired messages in their queues. A request to pause has that effect too.
-	// Only the backups of older versions set it.
-	SuspendSweeps bool
 }
 
 // pauseResponse is the state of a node after a pauseRequest.
@@ -76,7 +73,7 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 	if request.CheckReplicas && n.cfg.Broker.IsCluster() {
 		response.IsBehind = !cluster.InspectStore(n.cfg.Broker).IsCurrent
 	}
-	if request.SuspendSweeps || !request.Resume {
+	if !request.Resume {
 		response.IsSweeping = n.cfg.Bridge.Queues.SuspendSweeps(sweepSuspension)
 	}
 	n.mu.Lock()

@@ -156,6 +156,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snaps
 		return errors.New("the stream must not have consumers")
 	}
 	records := transaction.NewRecordChecker(r.isDestination)
+	excess := r.newExcess(s)
 	maxPayload := int(r.cfg.Broker.ControlConn.MaxPayload())
 	for m, data := range r.restoredMessages(s, snapshot) {
 		switch {
@@ -167,11 +168,16 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snaps
 			if err := records.Add(m.Name, data[m.HeaderSize:]); err != nil {
 				return err
 			}
-		case !strings.HasPrefix(m.Name, internalSubjectPrefix):
+		case isMessageSubject(m.Name):
 			r.summary.Messages++
+			excess.add(m)
 		}
 		s.state.Msgs++
 		s.state.Bytes += uint64(storedSize(m))
+	}
+	if count := excess.count(); count > 0 {
+		return refusef("the limits in this server's settings would delete %d of the messages of %s; "+
+			"restore with limits that keep them, and lower the limits afterwards", count, r.describe(&s.config))
 	}
 	if s.kind == queueStream {
 		r.summary.Queues++

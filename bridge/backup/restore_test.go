@@ -331,6 +331,54 @@ func TestQueueAboveMaxBytesIsRestored(t *testing.T) {
 	}
 }
 
+func TestRestoreIsRefusedIfLowerLimitsWouldDeleteMessages(t *testing.T) {
+	t.Parallel()
+	source := startNode(t)
+	bodies := []string{"one", "two", "six"}
+	source.subscribeDurably("/topic-store/news")
+	source.send("/queue/orders", bodies...)
+	source.send("/topic-store/news", bodies...)
+	file := source.backup()
+	forOrders := func(s connector.QueueSetting) option {
+		s.Queue = "orders"
+		return func(c *connector.Config) { c.Queues.Settings = []connector.QueueSetting{s} }
+	}
+	for want, limit := range map[string]option{
+		"delete 2 of the messages of /queue/orders": forOrders(connector.QueueSetting{MaxLength: 1}),
+		"delete 1 of the messages of /queue/orders": forOrders(connector.QueueSetting{MaxLengthBytes: 6}),
+		"delete 2 of the messages of /topic-store":  func(c *connector.Config) { c.Store.MaxMessages = 1 },
+	} {
+		startNode(t, limit).expectResponse("restore", file, http.StatusConflict, want)
+	}
+	for _, harmless := range []connector.QueueSetting{{MaxLength: 3, MaxAge: time.Hour}, {MaxLength: 1, Overflow: "reject-publish"}} {
+		target := startNode(t, forOrders(harmless))
+		target.restore(file)
+		if count := rig.QueueLength(t, target.js, "orders"); count != 3 {
+			t.Errorf("%+v: got %d of 3 messages", harmless, count)
+		}
+	}
+}
+
+func TestRestoreIsRefusedIfLowerAgeLimitWouldDeleteMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		source := startNode(t)
+		source.send("/queue/orders", "old")
+		source.send("/topic-store/news", "old")
+		time.Sleep(time.Minute)
+		source.send("/queue/orders", "new")
+		file := source.backup()
+		for want, limit := range map[string]option{
+			"delete 1 of the messages of /queue/orders": func(c *connector.Config) {
+				c.Queues.Settings = []connector.QueueSetting{{Queue: "orders", MaxAge: 30 * time.Second}}
+			},
+			"delete 1 of the messages of /topic-store": func(c *connector.Config) { c.Store.MaxAge = 30 * time.Second },
+		} {
+			startNode(t, limit).expectResponse("restore", file, http.StatusConflict, want)
+		}
+	})
+}
+
 // TestNodeRefusesClientsDuringRestore pauses a node as if another node were restoring a backup. The restoring node then
 // crashes.
 func TestNodeRefusesClientsDuringRestore(t *testing.T) {

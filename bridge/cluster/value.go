@@ -10,6 +10,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// ErrValueChanged means that another node has saved a value since it was loaded.
+var ErrValueChanged = errors.New("another node has changed the value")
+
 // Load returns a small value that the nodes keep beside their locks, and its revision. Both are zero if there is none.
 // A replica that is behind may respond.
 func (l *Locker) Load(ctx context.Context, key string) (value []byte, revision uint64, _ error) {
@@ -27,14 +30,17 @@ func (l *Locker) Load(ctx context.Context, key string) (value []byte, revision u
 	return entry.Value(), entry.Revision(), nil
 }
 
-// Save replaces the value that Load has returned with revision. It has no effect if another node was faster.
+// Save replaces the value that Load has returned with revision. It returns ErrValueChanged if another node was faster.
 func (l *Locker) Save(ctx context.Context, key string, value []byte, revision uint64) error {
 	kv, err := l.openLockBucket(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = kv.Update(ctx, key, value, revision)
-	if err != nil && !errors.Is(err, jetstream.ErrKeyExists) && !stream.HasErrorCode(err, stream.CodeConflictingWriteInProgress) {
+	if errors.Is(err, jetstream.ErrKeyExists) || stream.HasErrorCode(err, stream.CodeConflictingWriteInProgress) {
+		return ErrValueChanged
+	}
+	if err != nil {
 		return fmt.Errorf("writing %s: %w", key, err)
 	}
 	return nil

@@ -63,6 +63,21 @@ func (m *Manager) FindLosses(ctx context.Context, streams []*jetstream.StreamInf
 	return all, nil
 }
 
+// DeletingLimits returns the limits that the settings will give to the restored stream of a queue.
+func (m *Manager) DeletingLimits(channel string, restored *jetstream.StreamConfig) (limits stream.DeletingLimits) {
+	settings, stored := m.Settings(channel), ArgumentsOfStream(restored)
+	if !m.cfg.Broker.IsExternal() { // There, a queue keeps its maximum age.
+		limits.MaxAge = settings.StreamMaxAge(stored)
+	}
+	if inEffect := settings.Arguments(stored); inEffect.DropsOverflow() {
+		limits.MaxPerSubject = inEffect.MaxLength
+		if inEffect.MaxLengthBytes == settings.MaxLengthBytes { // Any other limit is the queue's own.
+			limits.MaxBodyBytes = settings.MaxLengthBytes
+		}
+	}
+	return limits
+}
+
 // findQueueLosses returns the losses of one queue. No message counts in two of them.
 func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream.StreamInfo, previous Settings, isTarget bool) (losses []stream.Loss, err error) {
 	stored := ArgumentsOfStream(&info.Config)

@@ -8,6 +8,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// DeletingLimits returns the limits that Config will give to the restored stream of the session queues.
+func (n *Node) DeletingLimits() (limits stream.DeletingLimits) {
+	if n.cfg.IsEnabled {
+		limits.MaxPerSubject = n.streamConfig().MaxMsgsPerSubject
+	}
+	return limits
+}
+
 // FindLosses returns what Config.MaxLength would delete if info describes the stream of the session queues. It changes
 // nothing, and may be called before Start.
 func (n *Node) FindLosses(ctx context.Context, info *jetstream.StreamInfo) ([]stream.Loss, error) {

@@ -6,6 +6,7 @@ import (
 	"encoding/gob"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strconv"
 	"time"
 
@@ -102,16 +103,41 @@ func (saved checkpoints) of(st *jetstream.StreamInfo, info *jetstream.ConsumerIn
 	return checkpoint{Floor: stream.AckFloor(info), ElectedAt: electedAtNanos(info)}
 }
 
+// DoubtFinder reports whether the ack floor of a consumer may be too high. It then also returns a floor that is not.
+type DoubtFinder func(*jetstream.ConsumerInfo) (floor uint64, isInDoubt bool)
+
+// LoadDoubts returns the DoubtFinder for the consumers of a stream.
+func (m *Manager) LoadDoubts(ctx context.Context, streamName string) (DoubtFinder, error) {
+	if !m.cfg.Broker.IsExternal() || !slices.Contains(m.streamNames, streamName) {
+		return hasNoDoubt, nil
+	}
+	info, err := m.cfg.Streams.StreamInfo(ctx, streamName)
+	if err != nil {
+		return nil, err
+	}
+	return m.cfg.loadDoubts(ctx, info)
+}
+
+func hasNoDoubt(*jetstream.ConsumerInfo) (uint64, bool) { return 0, false }
+
+func (c *Config) loadDoubts(ctx context.Context, st *jetstream.StreamInfo) (DoubtFinder, error) {
+	if !c.needsCheckpoints(st) {
+		return hasNoDoubt, nil
+	}
+	saved, _, err := c.loadCheckpoints(ctx, st.Config.Name)
+	return func(info *jetstream.ConsumerInfo) (uint64, bool) {
+		point := saved.of(st, info)
+		return point.Floor, isDurableConsumer(info.Name) && !point.isTrusted(info)
+	}, err
+}
+
 // limitToCheckpoints lowers the floors of the subscriptions whose leader has not been checked.
 func (r *trimRound) limitToCheckpoints() error {
-	if !r.cfg.needsCheckpoints(r.info) {
-		return nil
-	}
-	saved, _, err := r.cfg.loadCheckpoints(r.ctx, r.stream.name)
+	findDoubt, err := r.cfg.loadDoubts(r.ctx, r.info)
 	for i := range r.subs {
 		s := &r.subs[i]
-		if point := saved.of(r.info, s.info); isDurableConsumer(s.info.Name) && !point.isTrusted(s.info) {
-			s.floor = min(s.floor, point.Floor)
+		if floor, isInDoubt := findDoubt(s.info); isInDoubt {
+			s.floor = min(s.floor, floor)
 			s.isInDoubt = true
 		}
 	}

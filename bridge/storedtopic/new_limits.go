@@ -67,6 +67,20 @@ func (m *Manager) FindLosses(ctx context.Context, info *jetstream.StreamInfo, pr
 	return []stream.Loss{loss}, nil
 }
 
+// DeletingLimits returns the limits of Config.Store that JetStream will apply to a restored stream. It returns no limits
+// for a stream that does not store topics.
+func (m *Manager) DeletingLimits(restored *jetstream.StreamConfig) (limits stream.DeletingLimits) {
+	s := m.ownStream(restored.Name)
+	if s == nil || m.cfg.Broker.IsExternal() { // There, an existing stream keeps its limits.
+		return limits
+	}
+	cfg := s.limits()
+	if s.isLog() {
+		s.hold(&cfg)
+	}
+	return stream.DeletingLimits{MaxAge: cfg.MaxAge, MaxPerSubject: cfg.MaxMsgsPerSubject}
+}
+
 // larger returns the loss with more messages. All limits delete the oldest messages, so their counts do not add up.
 func larger(a, b stream.Loss) stream.Loss {
 	if b.Count > a.Count {
@@ -93,10 +107,7 @@ func (m *Manager) countNeeded(ctx context.Context, info *jetstream.StreamInfo, m
 		if !isDurableConsumer(c.Name) {
 			return
 		}
-		firstSeq := c.AckFloor.Stream + 1
-		if c.NumAckPending == 0 {
-			firstSeq = c.Delivered.Stream + 1
-		}
+		firstSeq := DurableAckFloor(stream.AckFloor(c), c.Config.Metadata) + 1
 		for _, filter := range stream.Filters(c.Config) {
 			if known, ok := firstSeqs[filter]; !ok || firstSeq < known {
 				firstSeqs[filter] = firstSeq
@@ -113,14 +124,12 @@ func (m *Manager) countNeeded(ctx context.Context, info *jetstream.StreamInfo, m
 // its sequence on.
 func (m *Manager) countOlder(ctx context.Context, info *jetstream.StreamInfo, firstSeqs map[string]uint64, maxAge time.Duration) (count uint64, err error) {
 	b, name := m.cfg.Broker, info.Config.Name
-	kept, err := b.GetFromLeader(ctx, name, map[string]any{"start_time": time.Now().Add(-maxAge), "next_by_subj": ">"})
-	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		kept.Sequence = info.State.LastSeq + 1
-	} else if err != nil {
+	lastOldSeq, err := m.cfg.lastSeqBefore(ctx, name, time.Now().Add(-maxAge), info.State.LastSeq)
+	if err != nil {
 		return 0, err
 	}
 	for filter, firstSeq := range firstSeqs {
-		hasOlder, err := b.HasMessageInRange(ctx, name, []string{filter}, firstSeq, kept.Sequence-1)
+		hasOlder, err := b.HasMessageInRange(ctx, name, []string{filter}, firstSeq, lastOldSeq)
 		if err != nil {
 			return 0, err
 		}
@@ -128,7 +137,7 @@ func (m *Manager) countOlder(ctx context.Context, info *jetstream.StreamInfo, fi
 			continue
 		}
 		total, totalErr := stream.CountFrom(ctx, b, name, filter, firstSeq)
-		keptCount, err := stream.CountFrom(ctx, b, name, filter, kept.Sequence)
+		keptCount, err := stream.CountFrom(ctx, b, name, filter, lastOldSeq+1)
 		if err := errors.Join(totalErr, err); err != nil {
 			return 0, err
 		}

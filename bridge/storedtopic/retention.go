@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // STORE and TOPICS are logs: they retain their messages for replays. JetStream deletes a log's oldest messages, whoever
@@ -25,6 +26,14 @@ const (
 	// during a restore.
 	releaseDelay = time.Minute
 )
+
+// HistoryAge returns how long the settings retain the messages that no durable subscription needs, or 0 for ever.
+func HistoryAge(store config.Store) time.Duration {
+	if store.MaxAge == config.AutoAge {
+		return defaultMaxAge
+	}
+	return store.MaxAge
+}
 
 func (s *topicStream) isLog() bool { return s.name != durableTopicsStreamName }
 

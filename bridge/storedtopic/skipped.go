@@ -4,15 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -71,7 +74,8 @@ func (m *Manager) watchCheckpoints() {
 		ctx, cancel := m.cfg.Streams.WithTimeout(broker.ListTimeout)
 		err := m.advanceCheckpoints(ctx)
 		cancel()
-		if err != nil && m.cfg.Streams.Lifetime().Err() == nil && !stream.IsUnavailable(err) && time.Since(lastErrorLogAt) > errorLogInterval {
+		isTemporary := stream.IsUnavailable(err) || errors.Is(err, cluster.ErrValueChanged)
+		if err != nil && !isTemporary && m.cfg.Streams.Lifetime().Err() == nil && time.Since(lastErrorLogAt) > errorLogInterval {
 			lastErrorLogAt = time.Now()
 			m.cfg.Logger.Warn("failed to check durable subscriptions for skipped messages; retrying", "err", err)
 		}
@@ -83,8 +87,8 @@ func (m *Manager) watchCheckpoints() {
 func (m *Manager) SaveCheckpoints(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, ackQueryTimeout)
 	defer cancel()
-	if m.cfg.Broker.IsExternal() {
-		_ = m.advanceCheckpoints(ctx)
+	for isPending := m.cfg.Broker.IsExternal(); isPending; {
+		isPending = errors.Is(m.advanceCheckpoints(ctx), cluster.ErrValueChanged)
 	}
 }
 
@@ -96,8 +100,9 @@ func (m *Manager) advanceCheckpoints(ctx context.Context) (err error) {
 	logged := m.cfg.Streams.Acks.Consumers() // A consumer that is created later may be missing from the lists below.
 	floors := make(map[stream.ConsumerKey]uint64)
 	for _, name := range m.streamNames {
-		if streamErr := m.advanceStream(ctx, name, floors); streamErr != nil {
-			err = errors.Join(err, streamErr)
+		streamErr := m.advanceStream(ctx, name, floors)
+		err = errors.Join(err, streamErr)
+		if streamErr != nil && !errors.Is(streamErr, cluster.ErrValueChanged) {
 			logged = slices.DeleteFunc(logged, func(key stream.ConsumerKey) bool { return key.Stream == name })
 		}
 	}
@@ -194,39 +199,65 @@ func (m *Manager) advance(ctx context.Context, old checkpoint, info *jetstream.C
 func (m *Manager) findUnacked(ctx context.Context, info *jetstream.ConsumerInfo, floor, lastSeq uint64,
 	isEnough func([]uint64) bool,
 ) (seqs []uint64, _ error) {
-	firstSeq, err := m.firstSeqAfter(ctx, info, floor)
-	if err != nil {
-		return nil, err
-	}
 	key := consumerKey(info)
 	d, _ := m.cfg.durableOf(info)
-	err = stream.Scan(ctx, m.cfg.Broker, info.Stream, d.filters, firstSeq, lastSeq, math.MaxInt, func(msg *nats.Msg, seq uint64) {
+	err := m.scanDelivered(ctx, &d, DurableAckFloor(floor, info.Config.Metadata), lastSeq, func(msg *nats.Msg, seq uint64) {
 		if !m.cfg.Streams.Acks.Has(key, seq) && !message.IsForOtherConsumer(msg.Header, info.Name) {
 			seqs = append(seqs, seq)
 		}
 	})
+	slices.Sort(seqs)
 	for i := 0; i < ackQueryCount && err == nil && !isEnough(seqs); i++ {
 		seqs, err = m.removeAcked(ctx, key, seqs, isEnough)
 	}
 	return seqs, err
 }
 
-// firstSeqAfter returns the sequence after floor, or the one from which a consumer has delivered all its messages if
-// that is higher. A replicated consumer reports the floor 0 until its first ack.
-func (m *Manager) firstSeqAfter(ctx context.Context, info *jetstream.ConsumerInfo, floor uint64) (uint64, error) {
-	cfg := &info.Config
-	floor = DurableAckFloor(floor, cfg.Metadata)
-	if cfg.DeliverPolicy == jetstream.DeliverLastPolicy || cfg.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy {
-		floor = max(floor, replayEnd(cfg.Metadata))
+// scanDelivered calls handle for the messages after floor and up to lastSeq that NATS has delivered to a subscription.
+// It must apply the start position, because a replicated consumer reports the floor 0 until its first ack.
+func (m *Manager) scanDelivered(ctx context.Context, d *Durable, floor, lastSeq uint64, handle func(*nats.Msg, uint64)) (err error) {
+	switch cfg := &d.info.Config; cfg.DeliverPolicy {
+	case jetstream.DeliverByStartTimePolicy:
+		var olderSeq uint64
+		olderSeq, err = m.cfg.lastSeqBefore(ctx, d.Stream, *cfg.OptStartTime, lastSeq)
+		floor = max(floor, olderSeq)
+	case jetstream.DeliverLastPolicy, jetstream.DeliverLastPerSubjectPolicy:
+		if end := min(replayEnd(cfg.Metadata), lastSeq); floor < end {
+			err = m.scanInitial(ctx, d, floor, end, handle)
+			floor = end
+		}
 	}
-	if cfg.OptStartTime == nil {
-		return floor + 1, nil
+	if err != nil {
+		return err
 	}
-	first, err := m.cfg.Broker.GetFromLeader(ctx, info.Stream, map[string]any{"start_time": cfg.OptStartTime, "next_by_subj": ">"})
-	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return math.MaxUint64, nil
+	return stream.Scan(ctx, m.cfg.Broker, d.Stream, d.filters, floor+1, lastSeq, math.MaxInt, handle)
+}
+
+// scanInitial is like scanDelivered for the messages that were the newest of their topics when a subscription was
+// created. It leaves out those that have been replaced, because their copies would arrive after the newer messages.
+func (m *Manager) scanInitial(ctx context.Context, d *Durable, floor, lastSeq uint64, handle func(*nats.Msg, uint64)) error {
+	subjects := d.filters
+	if d.info.Config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy {
+		counts, err := m.cfg.Broker.AllSubjects(ctx, d.Stream)
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(counts, func(subject string, _ uint64) bool { return !router.AnyCovers(d.filters, subject) })
+		subjects = slices.Collect(maps.Keys(counts))
 	}
-	return max(floor+1, first.Sequence), err
+	var mu sync.Mutex // serializes handle
+	return stream.TryInParallel(ctx, maxParallelReads, subjects, func(ctx context.Context, subject string) error {
+		newest, err := m.cfg.Broker.GetFromLeader(ctx, d.Stream, map[string]any{"last_by_subj": subject})
+		if errors.Is(err, jetstream.ErrMsgNotFound) {
+			return nil
+		}
+		if err == nil && newest.Sequence > floor && newest.Sequence <= lastSeq {
+			mu.Lock()
+			defer mu.Unlock()
+			handle(&nats.Msg{Header: newest.Header}, newest.Sequence)
+		}
+		return err
+	})
 }
 
 // removeAcked asks all nodes once, and returns the sequences that none of them has acked.

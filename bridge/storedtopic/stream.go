@@ -13,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/connector/config"
 )
 
 const (
@@ -170,10 +169,8 @@ func (s *topicStream) limits() jetstream.StreamConfig {
 	if s.name == durableTopicsStreamName {
 		// JetStream then deletes no message, even if MaxBytes is lowered below the size of the stream.
 		store.MaxAge, store.MaxMessages, discard = 0, 0, jetstream.DiscardNew
-	} else if store.MaxAge == config.AutoAge {
-		store.MaxAge = defaultMaxAge
 	}
-	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), store.MaxAge)
+	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), HistoryAge(store))
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
 	c.Retention, c.Discard, c.MaxMsgsPerSubject = jetstream.LimitsPolicy, discard, int64(store.MaxMessages)
 	return c

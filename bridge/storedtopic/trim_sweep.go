@@ -99,13 +99,18 @@ func (r *trimRound) refreshInfo() error {
 	return nil
 }
 
+// lastSeqBefore returns the sequence up to which all messages of a stream were stored before t. It is at most maxSeq.
+func (c *Config) lastSeqBefore(ctx context.Context, streamName string, t time.Time, maxSeq uint64) (uint64, error) {
+	next, err := c.Broker.GetFromLeader(ctx, streamName, map[string]any{"start_time": t, "next_by_subj": ">"})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return maxSeq, nil
+	}
+	return min(maxSeq, next.Sequence-1), err
+}
+
 // lastSeqOlderThan returns the sequence up to which all messages are older than age. It is at most r.lastSeq.
 func (r *trimRound) lastSeqOlderThan(age time.Duration) (uint64, error) {
-	kept, err := r.cfg.Broker.GetFromLeader(r.ctx, r.stream.name, map[string]any{"start_time": r.info.TimeStamp.Add(-age), "next_by_subj": ">"})
-	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return r.lastSeq, nil
-	}
-	return min(r.lastSeq, kept.Sequence-1), err
+	return r.cfg.lastSeqBefore(r.ctx, r.stream.name, r.info.TimeStamp.Add(-age), r.lastSeq)
 }
 
 // deleteExpired applies store.durable_max_age. The stream's own maximum age would delete messages without a trace.

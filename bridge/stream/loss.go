@@ -20,6 +20,13 @@ type Loss struct {
 	Delete func(context.Context) (uint64, error)
 }
 
+// DeletingLimits are the limits at which a stream loses its oldest messages. A value below 1 means no limit.
+type DeletingLimits struct {
+	MaxAge        time.Duration
+	MaxPerSubject int64
+	MaxBodyBytes  int64
+}
+
 // IsLower reports whether limit is stricter than other. A value below 1 means no limit.
 func IsLower[T ~int64](limit, other T) bool { return limit > 0 && (other <= 0 || limit < other) }
 

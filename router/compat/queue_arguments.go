@@ -20,10 +20,10 @@ var (
 	}
 	ArgumentKeepsMore = &Rule{
 		Name: "any queue argument", Brokers: RabbitMQ, Handling: Refused,
-		Scope:     createsQueue | usesSessionQueue | SubscribeDurable | SubscribeVirtualTopic,
-		Condition: "the queue's arguments or the server's settings would delete messages that the argument keeps",
+		Scope:     createsQueue | usesSessionQueue | SubscribeDurable | SubscribeVirtualTopic | SubscribeBoundQueue | SendBoundQueue,
+		Condition: "the queue's arguments, its bound stream or the server's settings would delete messages that the argument keeps",
 		Text: "the queue would delete messages that this header keeps; " +
-			"remove the header, or change the queue with `natstomp queues set` or in the server's settings",
+			"remove the header, or change the queue with `natstomp queues set`, in the server's settings or in its bound stream",
 	}
 	ArgumentNotPermitted = &Rule{
 		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable | SubscribeVirtualTopic, Handling: Warned,

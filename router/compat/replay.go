@@ -5,6 +5,13 @@ import "slices"
 // subscribeWithRange is every subscription that can start and end at a chosen message.
 const subscribeWithRange = SubscribeReplay | SubscribeBrowser
 
+// LongerMaxAge applies to a client that expects a longer history than its topic has.
+var LongerMaxAge = &Rule{
+	Name: "x-max-age", Brokers: RabbitMQ, Scope: subscribeAnyTopic | SendTopic | SendTopicStore, Handling: Refused,
+	Condition: "the destination is a stored topic, and the value is longer than `store.max_age` (7 days by default)",
+	Text:      "the topic would delete messages that this header keeps; remove the header, or raise `store.max_age`",
+}
+
 var replayRules = slices.Concat(
 	[]*Rule{
 		{
@@ -54,4 +61,5 @@ var replayRules = slices.Concat(
 		Brokers: RabbitMQ, Scope: Subscribe | Send, Handling: Warned, Example: "100",
 		Text: "the settings `store.max_age` and `store.max_bytes` control the storage of stored topics",
 	}, "x-max-age", "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes"),
+	[]*Rule{LongerMaxAge},
 )

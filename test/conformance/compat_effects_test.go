@@ -102,6 +102,7 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.InvalidDeadLetterTarget: "arguments/refused",
 	compat.ArgumentDiffers:         "arguments/remembered",
 	compat.ArgumentKeepsMore:       "arguments/keeps-more",
+	compat.LongerMaxAge:            "arguments/stored-topic-age",
 	compat.MisspelledQueue:         "destination/misspelled-queue",
 	compat.DurableSessionQueue:     "session-queue/keeps-more",
 	compat.TransientQueue:          "arguments/remembered",

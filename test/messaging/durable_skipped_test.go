@@ -2,6 +2,7 @@ package messaging_test
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -65,6 +66,14 @@ func (c *replicatedConsumer) info() (info *jetstream.ConsumerInfo) {
 		return err
 	})
 	return info
+}
+
+// ack acks a message that has been delivered once.
+func (c *replicatedConsumer) ack(seq int) {
+	poll.Until(c.T, func() error {
+		_, err := c.nodes[0].js.Conn().Request(fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%[3]d.0.0", c.stream, c.name, seq), nil, time.Second)
+		return err
+	})
 }
 
 // elect makes a server the consumer's leader.
@@ -178,13 +187,18 @@ func TestRestartedServerSkipsMessages(t *testing.T) {
 		{"stored topic", "/topic-store/a", "/topic-store/a", "STORE", ""},
 		{"no natstomp during the election", "/topic/a", "/topic/a", durableStreamName, ""},
 		{"max_messages", "/topic-store/a", "/topic-store/a", "STORE", "/queue/dlq/a"},
+		{"max_messages and dead_letter_queue", "/topic-store/a", "/topic-store/a", "STORE", "/queue/failed"},
+		{"backup", "/topic/a", "/topic/a", durableStreamName, ""},
 	}
 	for _, tt := range tier.Pick(tests[:1], tests) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			d := deploy(t, externalCluster, allowDurableTopics, func(c *connector.Config) {
-				if tt.name == "max_messages" {
+				if strings.HasPrefix(tt.name, "max_messages") {
 					c.Store.MaxMessages = 100
+				}
+				if strings.HasSuffix(tt.name, "dead_letter_queue") {
+					c.Queues.DeadLetterQueue = "failed"
 				}
 			})
 			worker, publisher := d.connect(0), d.connect(1)
@@ -219,6 +233,11 @@ func TestRestartedServerSkipsMessages(t *testing.T) {
 			}
 
 			worker = d.connect(1)
+			if tt.name == "backup" {
+				consumer.ack(len(want)) // That moves the floor that NATS reports past the skipped messages.
+				want = want[:len(want)-1]
+				worker = d.restoreOnSingleNode().connect(0)
+			}
 			subscribeDurably(worker, "s", tt.destination)
 			if tt.deadLetterQueue != "" {
 				worker.SendFrame(rig.Subscribe("dlq", tt.deadLetterQueue))
@@ -234,6 +253,58 @@ func TestRestartedServerSkipsMessages(t *testing.T) {
 				want = slices.DeleteFunc(want, func(body string) bool { return body == string(f.Body) })
 			}
 		})
+	}
+}
+
+// restoreOnSingleNode makes a backup of d, and restores it on a new node.
+func (d *deployment) restoreOnSingleNode() *deployment {
+	file := rig.StartBackup(d.T, d.nodes[0].ListenerAddr("admin")).Finish()
+	target := deploy(d.T, single)
+	status, response := requestAdminAPI(d.T, target.nodes[0].ListenerAddr("admin"), "POST", "restore", string(file))
+	if status != http.StatusOK {
+		d.Fatalf("restore: got %d %s", status, response)
+	}
+	return target
+}
+
+// TestRestartedServerSkipsInitialMessages is like TestRestartedServerSkipsMessages, for the messages with which a
+// subscription has started.
+func TestRestartedServerSkipsInitialMessages(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, externalCluster)
+	publisher := d.connect(1)
+	publisher.PublishWithReceipt("/topic-store/a/0", "expires")
+	publisher.PublishWithReceipt("/topic-store/a/1", "replaced")
+	missing := map[string]bool{}
+	for i := range 11 {
+		body := strconv.Itoa(i + 1)
+		missing[body] = true
+		publisher.PublishWithReceipt("/topic-store/a/"+body, body)
+	}
+	workers := []*rig.Client{d.connect(0), d.connect(0), d.connect(0)}
+	deliver := func(worker *rig.Client, count int) {
+		subscribeDurably(worker, "s", "/topic-store/a/*",
+			"x-start", "last-per-channel", "ack", "client-individual", "prefetch-count", strconv.Itoa(count))
+		for range count {
+			worker.ExpectFrame("MESSAGE")
+		}
+	}
+	deliver(workers[0], 1)
+	d.onlyConsumer("STORE").skipDeliveries(func() { deliver(workers[1], 10) }, func() {
+		deliver(workers[2], 1)
+		for _, worker := range workers {
+			worker.SendWithReceipt("DISCONNECT")
+		}
+	})
+
+	worker := d.connect(1)
+	subscribeDurably(worker, "s", "/topic-store/a/*")
+	for len(missing) > 0 {
+		f := worker.ExpectFrame("MESSAGE")
+		if string(f.Body) == "replaced" {
+			t.Errorf("the subscription did not start with %s", f)
+		}
+		delete(missing, string(f.Body))
 	}
 }
 

@@ -28,6 +28,8 @@ type Backend interface {
 	// ResolveQueue returns a session queue's route if route names a session queue. Otherwise it returns route
 	// unchanged.
 	ResolveQueue(route router.Route) router.Route
+	// CheckBoundArguments passes the limits of a bound stream to check, and returns its result.
+	CheckBoundArguments(binding *router.Binding, check func(inEffect queue.Arguments) error) error
 	// QueueExists implements access.QueueFinder.
 	QueueExists(route router.Route, use router.Use) (bool, error)
 	// DefaultHostName returns the stored name of the default virtual host, or "" if there is none.

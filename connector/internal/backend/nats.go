@@ -75,6 +75,10 @@ func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	return asPull(b.Queues.Subscribe(req))
 }
 
+func (b natsBackend) CheckBoundArguments(binding *router.Binding, check func(queue.Arguments) error) error {
+	return b.Queues.CheckBoundArguments(binding, check)
+}
+
 func (b natsBackend) EnsureQueue(s bridge.Send) error {
 	_, _, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
 	return err

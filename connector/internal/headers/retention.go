@@ -1,6 +1,9 @@
 package headers
 
 import (
+	"strconv"
+	"time"
+
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/config"
@@ -38,6 +41,34 @@ func CheckUnusedArguments(f *frame.Frame, inEffect queue.Arguments) error {
 	}
 	wanted, _ := QueueArguments(f, func(*compat.Rule, []byte) {})
 	return NewRetentionCheck(f, wanted)(inEffect)
+}
+
+// NewBoundQueueCheck is NewRetentionCheck for a bound queue, which takes no arguments. It ignores invalid ones.
+func NewBoundQueueCheck(f *frame.Frame) func(inEffect queue.Arguments) error {
+	wanted, _ := QueueArguments(f, func(*compat.Rule, []byte) {})
+	if _, hasTarget := f.Lookup("x-dead-letter-exchange"); hasTarget {
+		wanted.DeadLetterQueue = "any"
+	}
+	return NewRetentionCheck(f, wanted)
+}
+
+// maxAgeUnits holds the units of RabbitMQ's x-max-age.
+var maxAgeUnits = map[byte]time.Duration{
+	'Y': 365 * 24 * time.Hour, 'M': 30 * 24 * time.Hour, 'D': 24 * time.Hour, 'h': time.Hour, 'm': time.Minute, 's': time.Second,
+}
+
+// CheckMaxAge refuses a frame whose x-max-age is longer than retention, unless that is 0. It ignores an invalid value.
+func CheckMaxAge(f *frame.Frame, retention time.Duration) error {
+	value := argumentValue(f, "x-max-age")
+	if len(value) == 0 || retention == 0 {
+		return nil
+	}
+	unit := maxAgeUnits[value[len(value)-1]]
+	count, err := strconv.ParseInt(string(value[:len(value)-1]), 10, 64)
+	if err != nil || unit == 0 || count <= int64(retention/unit) {
+		return nil
+	}
+	return clienterr.Newf("header x-max-age on %s cannot be applied; %s", f.Command, compat.LongerMaxAge.PlainText())
 }
 
 // CheckSessionQueueArguments is CheckUnusedArguments for a session queue.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -69,8 +68,8 @@ type Settings struct {
 	OverflowThresholdBytes int
 	// IsSingleNode is true if NATS is embedded and not part of a cluster.
 	IsSingleNode bool
-	// DurableMaxAge is the setting store.durable_max_age.
-	DurableMaxAge time.Duration
+	// Store holds the limits of stored topics and durable subscriptions.
+	Store config.Store
 	// RedeliverTopics is the setting destinations.redeliver_topics.
 	RedeliverTopics bool
 	// MessageDefaults is the setting headers.message_defaults.

@@ -7,6 +7,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -48,8 +49,11 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	if route.IsSessionQueue {
 		return nil, headers.CheckSessionQueueArguments(f, &c.env.Queues)
 	}
-	if route.Binding != nil || !headers.HasQueueArguments(f) {
+	if !headers.HasQueueArguments(f) || route.Binding != nil && route.Binding.Stream == "" {
 		return nil, nil
+	}
+	if route.Binding != nil {
+		return nil, c.env.Backend.CheckBoundArguments(route.Binding, headers.NewBoundQueueCheck(f))
 	}
 	if destination == "" {
 		destination = f.Get("destination")
@@ -98,14 +102,25 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	return request, nil
 }
 
-// checkDurableTTL refuses a SUBSCRIBE whose x-message-ttl is longer than store.durable_max_age, if that applies to it.
-func (c *Conn) checkDurableTTL(f *frame.Frame, route *router.Route, scope compat.Scope) error {
-	isOnOrdinaryTopic := scope == compat.SubscribeDurable && route.Pattern == router.Events &&
-		!slices.ContainsFunc(c.env.StoredTopics, func(stored string) bool { return router.Covers(stored, route.Subject) })
-	if !isOnOrdinaryTopic && scope != compat.SubscribeVirtualTopic {
+// checkTopicRetention refuses a frame to a topic that asks to keep messages longer than the store's settings do.
+func (c *Conn) checkTopicRetention(f *frame.Frame, route *router.Route, scope compat.Scope) error {
+	isDurable := scope == compat.SubscribeDurable || scope == compat.SubscribeVirtualTopic
+	if _, hasMaxAge := f.Lookup("x-max-age"); !hasMaxAge && !isDurable {
 		return nil
 	}
-	return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: c.env.DurableMaxAge})
+	isStored := route.Pattern == router.Store && route.Binding == nil ||
+		route.Pattern == router.Events && router.AnyCovers(c.env.StoredTopics, route.Subject)
+	backlogAge := c.env.Store.DurableMaxAge
+	if isStored {
+		backlogAge = max(c.env.Store.MaxAge, 0)
+		if err := headers.CheckMaxAge(f, storedtopic.HistoryAge(c.env.Store)); err != nil {
+			return err
+		}
+	}
+	if !isDurable || route.Pattern == router.Store && !isStored {
+		return nil
+	}
+	return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: backlogAge})
 }
 
 // parseDeadLetterTarget returns the channel of the queue that f names for the dead letters of source, or "" if it names

@@ -283,6 +283,11 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 		return err
 	}
 	c.suggestSessionQueues(route, scope)
+	if route.Pattern != router.Queues {
+		if err := c.checkTopicRetention(f, route, scope); err != nil {
+			return err
+		}
+	}
 	if route.Pattern == router.Events {
 		if err := c.env.Backend.WaitForStoredTopics(); err != nil {
 			return err

@@ -119,7 +119,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := headers.CheckDestination(destination, &route, scope, c.warn); err != nil {
 		return nil, 0, err
 	}
-	if err := c.checkDurableTTL(f, &route, scope); err != nil {
+	if err := c.checkTopicRetention(f, &route, scope); err != nil {
 		return nil, 0, err
 	}
 	c.warnIfNoDeadLettersArrive(&route, destination)

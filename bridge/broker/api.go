@@ -177,21 +177,6 @@ func (b *Broker) GetFromLeader(ctx context.Context, stream string, request map[s
 	return m, nil
 }
 
-// PurgeSubject removes the messages that match subject from a stream, and returns their number.
-func (b *Broker) PurgeSubject(ctx context.Context, stream, subject string) (uint64, error) {
-	return b.PurgeSubjectBefore(ctx, stream, subject, 0)
-}
-
-// PurgeSubjectBefore is like PurgeSubject, but keeps the messages from sequence number seq on. A seq of 0 keeps none.
-func (b *Broker) PurgeSubjectBefore(ctx context.Context, stream, subject string, seq uint64) (uint64, error) {
-	var response struct {
-		APIResponse
-		PurgedCount uint64 `json:"purged"`
-	}
-	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject, "seq": seq}, &response)
-	return response.PurgedCount, err
-}
-
 // ForEachConsumer calls f for each consumer of a stream, including those of native clients.
 func (b *Broker) ForEachConsumer(ctx context.Context, streamName string, f func(*jetstream.ConsumerInfo)) error {
 	s, err := b.JS.Stream(ctx, streamName)

@@ -103,6 +103,24 @@ func TestDeletedMessageReturns(t *testing.T) {
 		"transaction.finishedList must stay, for external servers and because a power cut can undo a deletion too")
 }
 
+// TestPurgeDeletesLaterMessages stores five messages, deletes the last two, and purges the stream before 4. It then
+// stores four more, and purges before 7.
+//
+// Expected: three messages remain. Actual: none does. The first purge empties the last block but leaves its first
+// sequence, so the second counts the old messages again.
+func TestPurgeDeletesLaterMessages(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, server.Options{})
+	s := n.createStream(jetstream.StreamConfig{Name: "S"})
+	n.publish(5, 1)
+	check(t, s.DeleteMsg(t.Context(), 5))
+	check(t, s.DeleteMsg(t.Context(), 4))
+	check(t, s.Purge(t.Context(), jetstream.WithPurgeSequence(4)))
+	n.publish(4, 1)
+	check(t, s.Purge(t.Context(), jetstream.WithPurgeSequence(7)))
+	expectDefect(t, n.state().Msgs < 3, "2.15.4", "broker.PurgeSubjectBefore needs its special case only for older external servers")
+}
+
 // TestPurgeForgetsNak acks message 1, naks message 2, purges their subject below 2, and pulls.
 //
 // Expected: message 2 is redelivered. Actual: message 3 arrives. Message 2 returns only after AckWait.

@@ -240,7 +240,7 @@ func (b *Bridge) applySettingsToCluster() {
 
 // DiscoverStreams registers the queues and stored topics that a restore has created.
 func (b *Bridge) DiscoverStreams(ctx context.Context) error {
-	return errors.Join(b.Queues.Discover(ctx), b.StoredTopics.ApplyConfiguredTopics(ctx, false))
+	return errors.Join(b.Queues.Discover(ctx), b.StoredTopics.ReloadLogs(ctx), b.StoredTopics.ApplyConfiguredTopics(ctx, false))
 }
 
 // Stop shuts the Bridge down. All subscriptions must be closed first. On a single node, Stop returns the highest

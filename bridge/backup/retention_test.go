@@ -45,3 +45,20 @@ func TestOldBackupKeepsBacklog(t *testing.T) {
 		target.expectRestored("/topic-store/orders", []string{"unacked", "undelivered"}, "durable", "true")
 	})
 }
+
+func TestRestoredStoreIsTrimmedForNativePublishers(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		source, target := startNode(t), startNode(t)
+		source.subscribeDurably("/topic-store/orders")
+		source.send("/topic-store/orders", "backlog")
+		target.restore(source.backup())
+		for i := range 100 { // That is more than store.max_bytes.
+			if _, err := target.js.Publish(t.Context(), "stomp.store.other", make([]byte, 200<<10)); err != nil {
+				t.Fatalf("message %d: %v", i, err)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		target.expectRestored("/topic-store/orders", []string{"backlog"}, "durable", "true")
+	})
+}

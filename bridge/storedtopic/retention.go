@@ -120,6 +120,19 @@ func (s *topicStream) ensureHeld(ctx context.Context) error {
 	return s.cfg.Broker.ControlConn.Publish(topicsChangedSubject, nil)
 }
 
+// ReloadLogs reads the logs that a restore has created, so that they are trimmed even if only native clients use them.
+func (m *Manager) ReloadLogs(ctx context.Context) (err error) {
+	if m.cfg.Broker.IsShared() {
+		return nil // watchRetention finds them.
+	}
+	for _, s := range []*topicStream{m.storeStream, m.configuredTopicsStream} {
+		if _, infoErr := s.currentInfo(ctx); !isNotFound(infoErr) {
+			err = errors.Join(err, infoErr)
+		}
+	}
+	return err
+}
+
 // watchRetention polls a log until the node stops. It releases the log after its last durable subscription has gone,
 // and holds it if the node that created the first one has failed to do so.
 func (s *topicStream) watchRetention() {

@@ -135,6 +135,10 @@ type numericSetting interface {
 
 // checkMin records an error if value is less than minValue. It reports whether the value is valid.
 func checkMin[T numericSetting](v *validator, path string, value, minValue T, hint string) bool {
+	if any(value) == config.AutoAge {
+		v.addError(path, "auto", "is not a valid duration", hint)
+		return false
+	}
 	if value < minValue {
 		v.addError(path, fmt.Sprint(value), fmt.Sprintf("must be at least %v", minValue), hint)
 		return false

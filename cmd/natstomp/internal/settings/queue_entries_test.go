@@ -44,6 +44,14 @@ func TestWrittenZeroTurnsLimitOff(t *testing.T) {
 	}
 }
 
+func TestOnlyStoreMaxAgeCanBeAuto(t *testing.T) {
+	t.Parallel()
+	errs := loadErrors(t, configInputs{file: "store: {max_age: auto}\nqueues: {settings: [{queue: a, max_age: auto}]}\n"})
+	if len(errs) != 1 || !strings.Contains(errs[0], "auto is not a valid duration") {
+		t.Errorf("got %q", errs)
+	}
+}
+
 func TestEntryThatCanNeverMatch(t *testing.T) {
 	t.Parallel()
 	for patterns, wantError := range map[string]string{

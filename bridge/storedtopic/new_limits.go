@@ -67,8 +67,8 @@ func (m *Manager) FindLosses(ctx context.Context, info *jetstream.StreamInfo, pr
 	return []stream.Loss{loss}, nil
 }
 
-// DeletingLimits returns the limits of Config.Store that JetStream will apply to a restored stream. It returns no limits
-// for a stream that does not store topics.
+// DeletingLimits returns the limits of Config.Store that JetStream will apply to a restored stream. It returns no
+// limits for a stream that does not store topics.
 func (m *Manager) DeletingLimits(restored *jetstream.StreamConfig) (limits stream.DeletingLimits) {
 	s := m.ownStream(restored.Name)
 	if s == nil || m.cfg.Broker.IsExternal() { // There, an existing stream keeps its limits.

@@ -17,7 +17,7 @@ const (
 	TombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
 )
 
-// DecryptFunc decrypts the block with the given number in place, if it is encrypted. It returns false if it lacks the key.
+// DecryptFunc decrypts a block in place, if it is encrypted. It returns false if it lacks the key.
 type DecryptFunc func(streamDir string, number int, block []byte) bool
 
 // FindGaps finds the places where a power cut may have lost messages although later ones survived. For each affected

@@ -280,16 +280,19 @@ func (o *OrderedReader) deleteConsumer() {
 	o.resetOutstandingPulls()
 	_ = o.sub.Unsubscribe() // Unsubscribe fails only if the connection is closed.
 	o.messages = make(chan *nats.Msg, cap(o.messages))
-	// Delete the consumer without waiting for the response. If the request is lost, the server deletes the consumer
-	// later because it is inactive.
-	_ = o.client.cfg.Broker.ControlConn.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
+	o.requestDeletion(o.consumer.Name)
+}
+
+// requestDeletion deletes a consumer without waiting for the response. If the request is lost, the server deletes the
+// consumer later because it is inactive.
+func (o *OrderedReader) requestDeletion(name string) {
+	_ = o.client.cfg.Broker.ControlConn.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+name, nil)
 }
 
 // createConsumer creates a consumer that begins at the start position or, if the reader has already started, at
 // nextSeq.
 func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
-		Name:              OrderedConsumerPrefix + rand.Text(),
 		Description:       "natstomp subscription",
 		AckPolicy:         jetstream.AckNonePolicy,
 		MaxDeliver:        -1,
@@ -316,7 +319,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	if err := start.Apply(ctx, &cfg, o.client.cfg.Broker, info, o.filterSubjects); err != nil {
 		return err
 	}
-	consumer, err := o.client.cfg.Broker.JS.CreateConsumer(ctx, o.stream.Name, cfg)
+	consumer, err := o.placeConsumer(ctx, cfg, info)
 	if err != nil {
 		return err
 	}
@@ -326,8 +329,27 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 			return err
 		}
 	}
-	o.consumer.Name, o.consumerSeq = cfg.Name, 0
+	o.consumer.Name, o.consumerSeq = consumer.CachedInfo().Name, 0
 	return o.openInbox()
+}
+
+// placeConsumer creates a consumer with a new name. JetStream puts it on a random replica. While one of them may lack
+// messages, placeConsumer accepts only the stream's leader.
+func (o *OrderedReader) placeConsumer(ctx context.Context, cfg jetstream.ConsumerConfig, info *jetstream.StreamInfo) (jetstream.Consumer, error) {
+	const maxAttempts = 10
+	b := o.client.cfg.Broker
+	for range maxAttempts {
+		cfg.Name = OrderedConsumerPrefix + rand.Text()
+		consumer, err := b.JS.CreateConsumer(ctx, o.stream.Name, cfg)
+		if err != nil || !b.MayHaveDamagedReplica() {
+			return consumer, err
+		}
+		if placed := consumer.CachedInfo().Cluster; placed != nil && info.Cluster != nil && placed.Leader == info.Cluster.Leader {
+			return consumer, nil
+		}
+		o.requestDeletion(cfg.Name)
+	}
+	return nil, fmt.Errorf("%w: no consumer was created on the stream's leader", ErrTimeout)
 }
 
 // initPosition initializes the reader's position from its first consumer.

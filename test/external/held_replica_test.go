@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
@@ -129,6 +131,35 @@ func TestCrashedNodeReadsFromLeader(t *testing.T) {
 	for seq := range 2 * ordersCount {
 		if got := c.ExpectFrame("MESSAGE").Get("x-seq"); got != strconv.Itoa(seq+1) {
 			t.Fatalf("got message %s, want %d", got, seq+1)
+		}
+	}
+}
+
+// TestReplayAvoidsCrashedNode replays a stored topic of which one of two running nodes lacks a block. JetStream chooses
+// the replica for each replay at random.
+func TestReplayAvoidsCrashedNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	for range 2 * ordersCount {
+		c.SendFrame(rig.Send("/topic-store/orders", strings.Repeat("x", 10_000)))
+	}
+	c.SendWithReceipt("DISCONNECT")
+	saveSnapshot(t, nodes[2])
+	nodes[2].Kill()
+	if err := os.Remove(filepath.Join(natstest.StreamDir(nodes[2].StoreDir(), "STORE"), "msgs", "2.blk")); err != nil {
+		t.Fatal(err)
+	}
+	stopNode(t, nodes[1]) // With two witnesses, the node would exit.
+	restartNodes(t, nodes[2])
+	testserver.WaitUntilReady(t, nodes[0], nodes[2])
+	seq := strconv.Itoa(ordersCount)
+	for i := range 12 {
+		c := rig.Connect(t, nodes[i%2*2].TCPAddr)
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic-store/orders", "x-start", "seq:"+seq, "x-limit", "1")
+		if got := c.ExpectFrame("MESSAGE").Get("x-seq"); got != seq {
+			t.Fatalf("got message %s, want %s", got, seq)
 		}
 	}
 }

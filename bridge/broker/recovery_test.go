@@ -74,6 +74,34 @@ func TestGapInEncryptedStore(t *testing.T) {
 	}
 }
 
+// TestWriteTornWithinZeros tears the last write to an encrypted stream whose index was saved while it was empty. The
+// earlier messages must survive, and so must later ones at the next crash.
+func TestWriteTornWithinZeros(t *testing.T) {
+	t.Parallel()
+	for _, confirmedCount := range []int{0, 2} {
+		t.Run(fmt.Sprint(confirmedCount), bubble.Wrap(func(t *testing.T) {
+			s := startCrashingStore(t, "jetstream: {key: secret}")
+			s.stop()
+			s.start()
+			for range confirmedCount + 1 {
+				s.publish("s.a", 6000)
+			}
+			s.kill()
+			block := filepath.Join(streamDir(s.cfg, "S"), "msgs", "1.blk")
+			info, err := os.Stat(block)
+			must(t, err)
+			must(t, os.Truncate(block, info.Size()/4096*4096))
+			s.start()
+			s.publish("s.a", 1)
+			s.kill()
+			s.start()
+			if got := s.sequences(); len(got) != confirmedCount+1 {
+				t.Errorf("got the messages %v, want %d", got, confirmedCount+1)
+			}
+		}))
+	}
+}
+
 // TestFailedCreationOfBlockIsNoticed empties a stream whose next block cannot be created. The server stops the stream
 // with an error that hides the cause.
 func TestFailedCreationOfBlockIsNoticed(t *testing.T) {

@@ -74,6 +74,8 @@ func (c *Config) needsCheckpoints(info *jetstream.StreamInfo) bool {
 }
 
 func (c *Config) loadCheckpoints(ctx context.Context, streamName string) (saved checkpoints, revision uint64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
 	value, revision, err := c.Locker.Load(ctx, checkpointKeyPrefix+streamName)
 	if len(value) > 0 {
 		err = gob.NewDecoder(bytes.NewReader(value)).Decode(&saved)
@@ -86,16 +88,19 @@ func (c *Config) saveCheckpoints(ctx context.Context, streamName string, updated
 	if err := gob.NewEncoder(&value).Encode(updated); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
 	return c.Locker.Save(ctx, checkpointKeyPrefix+streamName, value.Bytes(), revision)
 }
 
-// of returns the checkpoint of a consumer of the stream st. A consumer without one is believed, because its
-// acks are unknown. The exception is a new consumer that has had a second election already.
-func (saved checkpoints) of(st *jetstream.StreamInfo, info *jetstream.ConsumerInfo) checkpoint {
+// findCheckpoint returns the checkpoint of a consumer of the stream st. A consumer without one is believed, because its
+// acks are unknown. The exception is a new consumer that has had a second election already. A consumer stays new while
+// an outage keeps this node from saving checkpoints.
+func (c *Config) findCheckpoint(saved checkpoints, st *jetstream.StreamInfo, info *jetstream.ConsumerInfo) checkpoint {
 	if point, ok := saved[checkpointID(info)]; ok {
 		return point
 	}
-	isNew := info.TimeStamp.Sub(info.Created) < maxUncheckedAge
+	isNew := info.TimeStamp.Sub(info.Created) < maxUncheckedAge+time.Since(*c.lastCheckAt.Load())
 	if isNew && stream.ElectedAt(info).Sub(info.Created) > firstElectionDuration {
 		restoredSeq, _ := strconv.ParseUint(st.Config.Metadata[stream.RestoredMetadataKey], 10, 64) // A missing entry gives 0.
 		return checkpoint{Floor: max(restoredSeq, max(info.Config.OptStartSeq, 1)-1)}
@@ -126,7 +131,7 @@ func (c *Config) loadDoubts(ctx context.Context, st *jetstream.StreamInfo) (Doub
 	}
 	saved, _, err := c.loadCheckpoints(ctx, st.Config.Name)
 	return func(info *jetstream.ConsumerInfo) (uint64, bool) {
-		point := saved.of(st, info)
+		point := c.findCheckpoint(saved, st, info)
 		return point.Floor, isDurableConsumer(info.Name) && !point.isTrusted(info)
 	}, err
 }

@@ -85,6 +85,9 @@ type Config struct {
 	CheckInterval time.Duration
 	// Resend stores a copy of a message that only its subscription receives. It must not do so twice.
 	Resend func(SkippedMessage) error
+
+	// lastCheckAt is when the node last checked and saved all checkpoints, or else when it started. New sets it.
+	lastCheckAt *atomic.Pointer[time.Time]
 }
 
 // Manager manages the streams that store topics, and the subscriptions that read them. Its methods are safe for
@@ -119,6 +122,8 @@ type Manager struct {
 // New returns a Manager. Call Start before using it.
 func New(cfg Config) *Manager {
 	cfg.CheckInterval = cmp.Or(cfg.CheckInterval, defaultCheckInterval)
+	cfg.lastCheckAt = new(atomic.Pointer[time.Time])
+	cfg.lastCheckAt.Store(new(time.Now()))
 	streamNames := append([]string{durableTopicsStreamName, topicsStreamName, StoreStreamName}, cfg.Router.BoundTopicStreams()...)
 	slices.Sort(streamNames)
 	m := &Manager{

@@ -97,14 +97,19 @@ func (m *Manager) advanceCheckpoints(ctx context.Context) (err error) {
 	if m.cfg.Broker.CheckReady() != nil || m.cfg.Broker.CheckDataFormat("") != nil {
 		return nil
 	}
+	startedAt, isComplete := time.Now(), true
 	logged := m.cfg.Streams.Acks.Consumers() // A consumer that is created later may be missing from the lists below.
 	floors := make(map[stream.ConsumerKey]uint64)
 	for _, name := range m.streamNames {
 		streamErr := m.advanceStream(ctx, name, floors)
 		err = errors.Join(err, streamErr)
 		if streamErr != nil && !errors.Is(streamErr, cluster.ErrValueChanged) {
+			isComplete = false
 			logged = slices.DeleteFunc(logged, func(key stream.ConsumerKey) bool { return key.Stream == name })
 		}
+	}
+	if isComplete {
+		m.cfg.lastCheckAt.Store(&startedAt)
 	}
 	for _, key := range logged {
 		floor, exists := floors[key]
@@ -119,7 +124,9 @@ func (m *Manager) advanceCheckpoints(ctx context.Context) (err error) {
 // advanceStream advances the checkpoints of one stream. It adds their previous floors to floors, because another node
 // may still be checking from there.
 func (m *Manager) advanceStream(ctx context.Context, name string, floors map[stream.ConsumerKey]uint64) error {
-	s, err := m.cfg.Broker.JS.Stream(ctx, name)
+	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout) // JetStream drops requests during an election.
+	defer cancel()
+	s, err := m.cfg.Broker.JS.Stream(infoCtx, name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
@@ -138,7 +145,7 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 	indexes := make([]int, len(infos))
 	for i, info := range infos {
 		indexes[i] = i
-		points[i] = saved.of(s.CachedInfo(), info)
+		points[i] = m.cfg.findCheckpoint(saved, s.CachedInfo(), info)
 		floors[consumerKey(info)] = points[i].Floor
 		m.cfg.Streams.Acks.Merge(consumerKey(info), points[i].Acked)
 	}

@@ -273,7 +273,7 @@ func (q *queue) mayHoldAcks(count, bodyBytes int) bool {
 	const minSizeRatio, headerBytes = 1_000, 1 << 10
 	inEffect := q.arguments.Load()
 	maxBytes := q.settings.StreamMaxBytes(inEffect.Overrides)
-	return inEffect.MaxLength == 0 && inEffect.MaxLengthBytes == 0 && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(bodyBytes+count*headerBytes))
+	return !inEffect.hasLengthLimit() && !inEffect.hasMaxMsgs && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(bodyBytes+count*headerBytes))
 }
 
 func (q *queue) needsTrimming() bool {

@@ -13,6 +13,7 @@ import (
 type loadedArguments struct {
 	Arguments
 	streamCreatedAt time.Time
+	hasMaxMsgs      bool // an operator has limited the stream's messages in NATS
 }
 
 // requestArguments records the arguments and the expiry to use the next time that the queue's stream is created.
@@ -62,7 +63,7 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.rejectsOverflow())
 	q.consumer.SetPaused(created.Overrides.IsPaused)
 	q.requestedArguments.Store(&created)
-	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
+	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created, info.Config.MaxMsgs > 0}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)
 		q.stream.SendHeldAcks() // A new limit must not count their messages.
 	}

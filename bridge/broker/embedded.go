@@ -160,7 +160,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
-	b.stopBlockSizing = b.startBlockSizing(o.MemoryLimit)
+	b.stopBlockUpkeep = b.startBlockUpkeep(o.MemoryLimit)
 	if err := checkPortLogins(opts, o); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}

@@ -104,9 +104,6 @@ func repairBlocks(dir string, e nodestore.Encryption, hasCrashed bool) (err erro
 	if e.IsEnabled {
 		err = nodestore.RemoveKeylessBlocks(dir)
 	}
-	if err == nil && hasCrashed && e.IsEnabled {
-		err = nodestore.RemoveIndexesOfTornBlocks(dir, e)
-	}
 	if err == nil && hasCrashed {
 		err = nodestore.RemoveFalseTombstones(dir, e)
 	}

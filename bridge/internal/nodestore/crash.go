@@ -2,7 +2,6 @@ package nodestore
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -61,26 +60,6 @@ func endsWithMessage(streamDir string, numbers []int) bool {
 		}
 	}
 	return false
-}
-
-// RemoveIndexesOfTornBlocks is like removeIndexOfEmptyBlock for the streams of an encrypted data directory, whose
-// indexes cannot be read. There, the zeros come from a write that was torn within a message's own zeros.
-func RemoveIndexesOfTornBlocks(dir string, e Encryption) (err error) {
-	for _, streamDir := range allStreamDirs(dir) {
-		numbers := blockNumbers(streamDir)
-		if len(numbers) == 0 {
-			continue
-		}
-		number := numbers[len(numbers)-1]
-		block, _ := os.ReadFile(blockPath(streamDir, number)) // FindDamage or the server reports an unreadable file.
-		if len(block) == 0 || !e.CryptBlock(streamDir, number, block) {
-			continue
-		}
-		if len(block) < checksumBytes || bytes.HasSuffix(block, make([]byte, checksumBytes)) {
-			err = errors.Join(err, os.RemoveAll(indexPath(streamDir)))
-		}
-	}
-	return err
 }
 
 // removeIndexOfEmptyBlock works around a defect of nats-server 2.15. The server trusts an index if the newest block

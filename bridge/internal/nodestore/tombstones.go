@@ -1,6 +1,7 @@
 package nodestore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"os"
@@ -15,15 +16,23 @@ import (
 //
 // Such a tombstone has no timestamp. Removing it is always safe, because a real deletion writes its own. Call
 // RemoveFalseTombstones after FindDamage. It reads all blocks of the streams in the data directory dir.
+//
+// It also does the work of removeIndexOfEmptyBlock for encrypted streams, whose indexes cannot be read. There, the
+// zeros come from a write that was torn within a message's own zeros.
 func RemoveFalseTombstones(dir string, e Encryption) (err error) {
 	for _, streamDir := range allStreamDirs(dir) {
 		var lastMessageSeq uint64
-		for _, number := range blockNumbers(streamDir) {
+		numbers := blockNumbers(streamDir)
+		for i, number := range numbers {
 			block, readErr := os.ReadFile(blockPath(streamDir, number))
 			if readErr != nil || !e.CryptBlock(streamDir, number, block) {
 				continue // FindDamage or the server reports the file.
 			}
 			size := len(block)
+			endsWithZeros := size > 0 && (size < checksumBytes || bytes.HasSuffix(block, make([]byte, checksumBytes)))
+			if e.IsEnabled && i == len(numbers)-1 && endsWithZeros {
+				err = errors.Join(err, os.RemoveAll(indexPath(streamDir)))
+			}
 			if block, lastMessageSeq = dropFalseTombstones(block, lastMessageSeq); len(block) < size && e.CryptBlock(streamDir, number, block) {
 				err = errors.Join(err, fsync.WriteFile(blockPath(streamDir, number), block))
 			}

@@ -75,6 +75,8 @@ type Config struct {
 	DurableCheckInterval, ExpiryCheckInterval time.Duration
 	// DeadLetterPinned is passed to storedtopic.Config.DeadLetter, and has its default.
 	DeadLetterPinned storedtopic.DeadLetterFunc
+	// ResendSkipped is passed to storedtopic.Config.Resend. It is required on an external NATS cluster.
+	ResendSkipped func(storedtopic.SkippedMessage) error
 }
 
 // Bridge connects one node to NATS. It starts and stops the parts below, and passes each stored SEND to the part that
@@ -136,7 +138,7 @@ func New(cfg Config) *Bridge {
 		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
 		Store: cfg.Store, Topics: cfg.StoredTopics, AllowDurable: cfg.AllowDurable, MaxDurables: cfg.Limits.Durables, UserShare: cfg.Limits.UserShare,
 		QueueSettings: cfg.QueueSettings, CheckInterval: cfg.DurableCheckInterval, MessageDefaults: cfg.MessageDefaults, DeadLetter: cfg.DeadLetterPinned,
-		Resend: b.resendSkipped,
+		Resend: cfg.ResendSkipped,
 	})
 	return b
 }

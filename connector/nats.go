@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/storecheck"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -302,6 +303,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		DeadLetterPinned: func(ctx context.Context, d stream.Delivery, source router.Route, owner string) (bool, error) {
 			return s.redoLog.MovePinned(ctx, d, source, owner)
 		},
+		ResendSkipped: func(m storedtopic.SkippedMessage) error { return s.redoLog.ResendSkipped(m) },
 	})
 	if !b.IsShared() {
 		if err := s.checkNewLimits(ctx); err != nil {

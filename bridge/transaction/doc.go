@@ -30,7 +30,8 @@
 //
 // deadletter.go builds the transactions that move messages to dead-letter queues. mover.go builds the transactions for
 // two operator actions: moving messages to another queue (move.go), and returning dead letters to their queues
-// (redrive.go). It also moves the expired messages that no subscription reaches (expiry.go).
+// (redrive.go). It also moves the expired messages that no subscription reaches (expiry.go). skipped.go stores copies
+// of the messages that external NATS has skipped.
 //
 // This package is not a supported API and may change in any release.
 package transaction

@@ -44,6 +44,18 @@ func stopNode(t *testing.T, srv *testserver.Server) {
 	}
 }
 
+// startWithHeldReplica is like startWithOrders, but the third node has crashed and lost a block. The second is down.
+func startWithHeldReplica(t *testing.T, lostBlock int) []*testserver.Server {
+	t.Helper()
+	nodes := startWithOrders(t, 2)
+	nodes[2].Kill()
+	removeBlock(t, nodes[2], lostBlock)
+	stopNode(t, nodes[1]) // With two witnesses, the node would exit.
+	restartNodes(t, nodes[2])
+	testserver.WaitUntilReady(t, nodes[2])
+	return nodes
+}
+
 // consumeOrders consumes the queue "orders", and expects every message of startWithOrders.
 func consumeOrders(t *testing.T, srv *testserver.Server) {
 	t.Helper()
@@ -87,12 +99,7 @@ func extendLogs(t *testing.T, srv *testserver.Server) {
 func TestCrashedNodeRefusesLeadership(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startWithOrders(t, 2)
-	nodes[2].Kill()
-	removeBlock(t, nodes[2], 1)
-	stopNode(t, nodes[1]) // With two witnesses, the node would exit.
-	restartNodes(t, nodes[2])
-	testserver.WaitUntilReady(t, nodes[2])
+	nodes := startWithHeldReplica(t, 1)
 	nc, _ := connectNative(t, nodes[0].NATSURL)
 	name := rig.QueueStream("orders")
 	for _, subject := range []string{"STREAM.LEADER.STEPDOWN." + name, "CONSUMER.LEADER.STEPDOWN." + name + ".stomp"} {
@@ -114,12 +121,7 @@ func TestCrashedNodeRefusesLeadership(t *testing.T) {
 func TestCrashedNodeReadsFromLeader(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startWithOrders(t, 2)
-	nodes[2].Kill()
-	removeBlock(t, nodes[2], 2)
-	stopNode(t, nodes[1]) // With two witnesses, the node would exit.
-	restartNodes(t, nodes[2])
-	testserver.WaitUntilReady(t, nodes[2])
+	nodes := startWithHeldReplica(t, 2)
 	nc, _ := connectNative(t, nodes[2].NATSURL)
 	poll.True(t, "the damaged replica responds to reads", func() bool {
 		request := fmt.Appendf(nil, `{"seq": %d}`, ordersCount)

@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -73,30 +74,37 @@ func (c *Config) needsCheckpoints(info *jetstream.StreamInfo) bool {
 	return c.Broker.IsExternal() && max(info.Config.Replicas, c.Broker.Replicas()) > 1
 }
 
-func (c *Config) loadCheckpoints(ctx context.Context, streamName string) (saved checkpoints, revision uint64, _ error) {
+// checkpointStore reads and writes the checkpoints of all streams. It is safe for concurrent use.
+type checkpointStore struct {
+	cfg *Config
+	// lastCheckAt is when the node last checked and saved all checkpoints, or else when it started.
+	lastCheckAt atomic.Pointer[time.Time]
+}
+
+func (c *checkpointStore) load(ctx context.Context, streamName string) (saved checkpoints, revision uint64, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	value, revision, err := c.Locker.Load(ctx, checkpointKeyPrefix+streamName)
+	value, revision, err := c.cfg.Locker.Load(ctx, checkpointKeyPrefix+streamName)
 	if len(value) > 0 {
 		err = gob.NewDecoder(bytes.NewReader(value)).Decode(&saved)
 	}
 	return saved, revision, err
 }
 
-func (c *Config) saveCheckpoints(ctx context.Context, streamName string, updated checkpoints, revision uint64) error {
+func (c *checkpointStore) save(ctx context.Context, streamName string, updated checkpoints, revision uint64) error {
 	var value bytes.Buffer
 	if err := gob.NewEncoder(&value).Encode(updated); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	return c.Locker.Save(ctx, checkpointKeyPrefix+streamName, value.Bytes(), revision)
+	return c.cfg.Locker.Save(ctx, checkpointKeyPrefix+streamName, value.Bytes(), revision)
 }
 
-// findCheckpoint returns the checkpoint of a consumer of the stream st. A consumer without one is believed, because its
+// find returns the checkpoint of a consumer of the stream st. A consumer without one is believed, because its
 // acks are unknown. The exception is a new consumer that has had a second election already. A consumer stays new while
 // an outage keeps this node from saving checkpoints.
-func (c *Config) findCheckpoint(saved checkpoints, st *jetstream.StreamInfo, info *jetstream.ConsumerInfo) checkpoint {
+func (c *checkpointStore) find(saved checkpoints, st *jetstream.StreamInfo, info *jetstream.ConsumerInfo) checkpoint {
 	if point, ok := saved[checkpointID(info)]; ok {
 		return point
 	}
@@ -120,25 +128,25 @@ func (m *Manager) LoadDoubts(ctx context.Context, streamName string) (DoubtFinde
 	if err != nil {
 		return nil, err
 	}
-	return m.cfg.loadDoubts(ctx, info)
+	return m.checkpoints.loadDoubts(ctx, info)
 }
 
 func hasNoDoubt(*jetstream.ConsumerInfo) (uint64, bool) { return 0, false }
 
-func (c *Config) loadDoubts(ctx context.Context, st *jetstream.StreamInfo) (DoubtFinder, error) {
-	if !c.needsCheckpoints(st) {
+func (c *checkpointStore) loadDoubts(ctx context.Context, st *jetstream.StreamInfo) (DoubtFinder, error) {
+	if !c.cfg.needsCheckpoints(st) {
 		return hasNoDoubt, nil
 	}
-	saved, _, err := c.loadCheckpoints(ctx, st.Config.Name)
+	saved, _, err := c.load(ctx, st.Config.Name)
 	return func(info *jetstream.ConsumerInfo) (uint64, bool) {
-		point := c.findCheckpoint(saved, st, info)
+		point := c.find(saved, st, info)
 		return point.Floor, isDurableConsumer(info.Name) && !point.isTrusted(info)
 	}, err
 }
 
 // limitToCheckpoints lowers the floors of the subscriptions whose leader has not been checked.
 func (r *trimRound) limitToCheckpoints() error {
-	findDoubt, err := r.cfg.loadDoubts(r.ctx, r.info)
+	findDoubt, err := r.stream.checkpoints.loadDoubts(r.ctx, r.info)
 	for i := range r.subs {
 		s := &r.subs[i]
 		if floor, isInDoubt := findDoubt(s.info); isInDoubt {

@@ -1,7 +1,6 @@
 package storedtopic
 
 import (
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,9 +22,9 @@ func TestConsumerWithoutCheckpoint(t *testing.T) {
 		"the node has just started, so the acks are unknown": {now, true},
 		"an outage began when the consumer was created":      {info.Created, false},
 	} {
-		cfg := Config{lastCheckAt: new(atomic.Pointer[time.Time])}
-		cfg.lastCheckAt.Store(&tt.lastCheckAt)
-		if got := cfg.findCheckpoint(nil, &jetstream.StreamInfo{}, info).isTrusted(info); got != tt.wantTrust {
+		var store checkpointStore
+		store.lastCheckAt.Store(&tt.lastCheckAt)
+		if got := store.find(nil, &jetstream.StreamInfo{}, info).isTrusted(info); got != tt.wantTrust {
 			t.Errorf("%s: trusted is %t", name, got)
 		}
 	}

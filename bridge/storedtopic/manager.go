@@ -85,9 +85,6 @@ type Config struct {
 	CheckInterval time.Duration
 	// Resend stores a copy of a message that only its subscription receives. It must not do so twice.
 	Resend func(SkippedMessage) error
-
-	// lastCheckAt is when the node last checked and saved all checkpoints, or else when it started. New sets it.
-	lastCheckAt *atomic.Pointer[time.Time]
 }
 
 // Manager manages the streams that store topics, and the subscriptions that read them. Its methods are safe for
@@ -110,6 +107,7 @@ type Manager struct {
 	// of pruneSubjects is scheduled. The flags prevent duplicate calls.
 	isIndexRefreshPending, isSubjectPrunePending atomic.Bool
 
+	checkpoints      checkpointStore
 	durableCreations durableCreations
 	streamNames      []string // all streams that can have durable subscriptions
 	lister           durableLister
@@ -122,19 +120,19 @@ type Manager struct {
 // New returns a Manager. Call Start before using it.
 func New(cfg Config) *Manager {
 	cfg.CheckInterval = cmp.Or(cfg.CheckInterval, defaultCheckInterval)
-	cfg.lastCheckAt = new(atomic.Pointer[time.Time])
-	cfg.lastCheckAt.Store(new(time.Now()))
 	streamNames := append([]string{durableTopicsStreamName, topicsStreamName, StoreStreamName}, cfg.Router.BoundTopicStreams()...)
 	slices.Sort(streamNames)
 	m := &Manager{
 		cfg: cfg, indexReloadSemaphore: make(chan struct{}, 1), streamNames: slices.Compact(streamNames), clientCounts: map[DurableKey]int{},
 		lister: durableLister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
 	}
+	m.checkpoints.cfg = &m.cfg
+	m.checkpoints.lastCheckAt.Store(new(time.Now()))
 	m.indexAgreement = m.newIndexAgreement()
-	m.storeStream = newTopicStream(&m.cfg, StoreStreamName, "natstomp /topic-store", cfg.Router.SubjectWildcard(router.Store), nil)
-	m.configuredTopicsStream = newTopicStream(&m.cfg, topicsStreamName, "natstomp destinations.stored_topics",
+	m.storeStream = m.newTopicStream(StoreStreamName, "natstomp /topic-store", cfg.Router.SubjectWildcard(router.Store), nil)
+	m.configuredTopicsStream = m.newTopicStream(topicsStreamName, "natstomp destinations.stored_topics",
 		PermanentSubject(topicsStreamName), m.restoreConfiguredSubjects)
-	m.durableTopicsStream = newTopicStream(&m.cfg, durableTopicsStreamName, "natstomp topics with durable subscriptions",
+	m.durableTopicsStream = m.newTopicStream(durableTopicsStreamName, "natstomp topics with durable subscriptions",
 		PermanentSubject(durableTopicsStreamName), func(context.Context) error { return m.reloadSubjectIndex() })
 	return m
 }

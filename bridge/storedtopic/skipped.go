@@ -109,7 +109,7 @@ func (m *Manager) advanceCheckpoints(ctx context.Context) (err error) {
 		}
 	}
 	if isComplete {
-		m.cfg.lastCheckAt.Store(&startedAt)
+		m.checkpoints.lastCheckAt.Store(&startedAt)
 	}
 	for _, key := range logged {
 		floor, exists := floors[key]
@@ -133,7 +133,7 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 	if err != nil || !m.cfg.needsCheckpoints(s.CachedInfo()) || s.CachedInfo().State.Consumers == 0 {
 		return err
 	}
-	saved, revision, err := m.cfg.loadCheckpoints(ctx, name)
+	saved, revision, err := m.checkpoints.load(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 	indexes := make([]int, len(infos))
 	for i, info := range infos {
 		indexes[i] = i
-		points[i] = m.cfg.findCheckpoint(saved, s.CachedInfo(), info)
+		points[i] = m.checkpoints.find(saved, s.CachedInfo(), info)
 		floors[consumerKey(info)] = points[i].Floor
 		m.cfg.Streams.Acks.Merge(consumerKey(info), points[i].Acked)
 	}
@@ -162,7 +162,7 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 		updated[checkpointID(info)] = point
 	}
 	if len(saved) != len(updated) || len(saved) > 0 && !reflect.DeepEqual(saved, updated) {
-		errs = append(errs, m.cfg.saveCheckpoints(ctx, name, updated, revision))
+		errs = append(errs, m.checkpoints.save(ctx, name, updated, revision))
 	}
 	return errors.Join(errs...)
 }

@@ -54,6 +54,7 @@ type topicStream struct {
 	permanentSubject string // a subject that the stream has even if it stores no other subjects
 	revisions        revisionTracker
 	trimmer          *trimmer
+	checkpoints      *checkpointStore
 	// lastInfo is the latest state that this node has read, or nil if it has never seen the stream.
 	lastInfo        atomic.Pointer[jetstream.StreamInfo]
 	updateSemaphore chan struct{} // capacity 1; lets only one goroutine of this node poll for the stream's lock
@@ -62,12 +63,12 @@ type topicStream struct {
 	restoreSubjects func(context.Context) error
 }
 
-func newTopicStream(cfg *Config, name, description, permanentSubject string, restoreSubjects func(context.Context) error) *topicStream {
+func (m *Manager) newTopicStream(name, description, permanentSubject string, restoreSubjects func(context.Context) error) *topicStream {
 	s := &topicStream{
-		cfg: cfg, name: name, description: description, permanentSubject: permanentSubject, restoreSubjects: restoreSubjects,
-		updateSemaphore: make(chan struct{}, 1),
+		cfg: &m.cfg, name: name, description: description, permanentSubject: permanentSubject, restoreSubjects: restoreSubjects,
+		checkpoints: &m.checkpoints, updateSemaphore: make(chan struct{}, 1),
 	}
-	s.trimmer = &trimmer{cfg: cfg, stream: s, semaphore: make(chan struct{}, 1)}
+	s.trimmer = &trimmer{cfg: s.cfg, stream: s, semaphore: make(chan struct{}, 1)}
 	return s
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -28,6 +29,8 @@ type replicaHold struct {
 	// ctx is done when the server has stopped, and wg tracks the goroutines that end with it.
 	ctx context.Context
 	wg  sync.WaitGroup
+	// wasHolding is true if the latest update held a replica. If it is false, a new group may still need a hold.
+	wasHolding atomic.Bool
 
 	mu          sync.Mutex
 	isUnchecked map[string]bool                 // by the name of the Raft group
@@ -80,7 +83,8 @@ func (b *Broker) repeatUntilCompared(interval time.Duration, f func()) {
 // HasHeldReplicas reports whether this node has started after a crash, and has replicas that may not lead yet.
 func (b *Broker) HasHeldReplicas() bool {
 	defer warnAboutFields(b.log)
-	return len(b.UncheckedGroups) > 0 && !b.cluster.wasCompared.Load() && len(b.cluster.hold.update()) > 0
+	c := b.cluster
+	return len(b.UncheckedGroups) > 0 && !c.wasCompared.Load() && (c.hold.wasHolding.Load() || len(c.hold.update()) > 0)
 }
 
 // NoteHeldReplicas records that another node has reported held replicas. The report counts for ttl.
@@ -108,6 +112,7 @@ func (h *replicaHold) update() (nodeByStream map[string]server.RaftNode) {
 			nodeByStream[m.stream] = node
 		}
 	}
+	h.wasHolding.Store(len(nodeByStream) > 0)
 	for node, m := range h.members {
 		mustHold := nodeByStream[m.stream] != nil && !m.isSharing
 		if mustHold != m.isHeld {

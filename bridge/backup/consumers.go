@@ -79,7 +79,7 @@ func (n *Node) readNamedConsumers(ctx context.Context, streamName string, isAske
 	})
 	var findDoubt storedtopic.DoubtFinder
 	err = n.streams.Retry(func(ctx context.Context) (err error) {
-		findDoubt, err = n.cfg.Bridge.StoredTopics.LoadDoubts(ctx, streamName)
+		findDoubt, err = n.cfg.Bridge.StoredTopics.LoadDoubts(ctx, streamName, names)
 		return err
 	})
 	if err != nil {

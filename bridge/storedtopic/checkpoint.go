@@ -119,9 +119,9 @@ func (c *checkpointStore) find(saved checkpoints, st *jetstream.StreamInfo, info
 // DoubtFinder reports whether the ack floor of a consumer may be too high. It then also returns a floor that is not.
 type DoubtFinder func(*jetstream.ConsumerInfo) (floor uint64, isInDoubt bool)
 
-// LoadDoubts returns the DoubtFinder for the consumers of a stream.
-func (m *Manager) LoadDoubts(ctx context.Context, streamName string) (DoubtFinder, error) {
-	if !m.cfg.Broker.IsExternal() || !slices.Contains(m.streamNames, streamName) {
+// LoadDoubts returns the DoubtFinder for the named consumers of a stream.
+func (m *Manager) LoadDoubts(ctx context.Context, streamName string, names []string) (DoubtFinder, error) {
+	if !m.cfg.Broker.IsExternal() || !slices.Contains(m.streamNames, streamName) || !slices.ContainsFunc(names, isDurableConsumer) {
 		return hasNoDoubt, nil
 	}
 	info, err := m.cfg.Streams.StreamInfo(ctx, streamName)

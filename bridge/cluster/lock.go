@@ -69,7 +69,7 @@ func (l *Locker) lock(ctx context.Context, key string) (unlock func(), err error
 
 func (l *Locker) openLockBucket(ctx context.Context) (jetstream.KeyValue, error) {
 	return l.openBucket(ctx, jetstream.KeyValueConfig{
-		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20,
+		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20, // Save raises the limit.
 	})
 }
 

@@ -33,6 +33,9 @@ const (
 	firstElectionDuration, maxUncheckedAge = 500 * time.Millisecond, time.Minute
 	// maxSavedWords limits the size of all checkpoint.Acked of a stream to about 100 KB. Further acks risk duplicates.
 	maxSavedWords = 8_192
+	// The checkpoints of a stream are one NATS message. payloadPerCheckpoint is the part of max_payload that each
+	// needs, with its share of the saved acks. payloadPerWord limits those acks if max_payload is less than 1 MiB.
+	payloadPerCheckpoint, payloadPerWord = 48, 128
 )
 
 // checkpoint is what is known about a consumer. It is stored with encoding/gob.
@@ -48,7 +51,7 @@ type checkpoint struct {
 }
 
 // checkpoints holds the checkpoints of a stream by the result of checkpointID. The IDs are short, because all
-// checkpoints must fit into the bucket of the locks.
+// checkpoints must fit into one message.
 type checkpoints map[uint64]checkpoint
 
 func checkpointID(info *jetstream.ConsumerInfo) uint64 {
@@ -72,6 +75,14 @@ func (c checkpoint) isTrusted(info *jetstream.ConsumerInfo) bool {
 // needsCheckpoints reports whether the consumers of a stream are replicated on external NATS, or are about to be.
 func (c *Config) needsCheckpoints(info *jetstream.StreamInfo) bool {
 	return c.Broker.IsExternal() && max(info.Config.Replicas, c.Broker.Replicas()) > 1
+}
+
+// maxCheckpoints returns how many durable subscriptions of a stream can have a checkpoint, or 0 if none needs one.
+func (c *Config) maxCheckpoints() int {
+	if !c.Broker.IsExternal() || c.Broker.Replicas() <= 1 {
+		return 0
+	}
+	return int(c.Broker.ControlConn.MaxPayload() / payloadPerCheckpoint)
 }
 
 // checkpointStore reads and writes the checkpoints of all streams. It is safe for concurrent use.

@@ -36,6 +36,8 @@ var (
 	ErrDurableAmbiguous = errors.New("several durable subscriptions have this id")
 	// ErrDurableLimit means that creating another durable subscription would exceed Config.MaxDurables.
 	ErrDurableLimit = errors.New("too many durable subscriptions")
+	// ErrCheckpointLimit is the ErrDurableLimit of a stream whose checkpoints would exceed the max_payload of NATS.
+	ErrCheckpointLimit = fmt.Errorf("%w for the max_payload of NATS", ErrDurableLimit)
 )
 
 // IdleDurableError wraps ErrDurableDestinationMismatch or ErrDurableSelectorMismatch if the existing subscription has

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // durableCreation is a durable subscription that this node is creating.
@@ -48,7 +49,10 @@ func (d *durableCreations) remove(c *durableCreation) {
 // checkDurableLimits returns share.ErrDurables or ErrDurableLimit if there is no room for c. It adds c to
 // m.durableCreations, from which the caller must remove it after its last attempt.
 func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation) error {
-	limit := m.cfg.MaxDurables
+	limit, limitErr := m.cfg.MaxDurables, ErrDurableLimit
+	if fitCount := m.cfg.maxCheckpoints(); stream.IsLower(int64(fitCount), int64(limit)) {
+		limit, limitErr = fitCount, ErrCheckpointLimit
+	}
 	if limit == 0 {
 		return nil
 	}
@@ -75,7 +79,7 @@ func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation) er
 		}
 	}
 	if len(names) >= limit {
-		return fmt.Errorf("%w (the limit is %d)", ErrDurableLimit, limit)
+		return fmt.Errorf("%w (the limit is %d)", limitErr, limit)
 	}
 	return nil
 }

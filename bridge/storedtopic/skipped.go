@@ -152,10 +152,11 @@ func (m *Manager) advanceStream(ctx context.Context, name string, floors map[str
 	stream.InParallel(indexes, func(i int) { points[i], errs[i] = m.advance(ctx, points[i], infos[i]) })
 	updated := make(checkpoints, len(infos))
 	wordCount := 0
+	maxWords := min(maxSavedWords, int(m.cfg.Broker.ControlConn.MaxPayload()/payloadPerWord))
 	for i, info := range infos {
 		point := points[i]
 		point.Acked = m.cfg.Streams.Acks.After(consumerKey(info), point.Floor)
-		if wordCount+len(point.Acked) > maxSavedWords {
+		if wordCount+len(point.Acked) > maxWords {
 			point.Acked = nil
 		}
 		wordCount += len(point.Acked)

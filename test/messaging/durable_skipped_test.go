@@ -256,6 +256,29 @@ func TestRestartedServerSkipsMessages(t *testing.T) {
 	}
 }
 
+// TestDurablesAreLimitedByMaxPayload expects an ERROR for a subscription whose checkpoint could not be saved.
+func TestDurablesAreLimitedByMaxPayload(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const count = 50
+	d := deploy(t, externalCluster, allowDurableTopics, func(c *connector.Config) { c.Limits.Durables = 0 })
+	for i, srv := range d.servers {
+		opts := d.serverOptions[i].Clone()
+		opts.MaxPayload = count * 48
+		if err := srv.ReloadOptions(opts); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d.nodes[0].restart()
+	c := d.connect(0)
+	for i := range count {
+		subscribeDurably(c, strconv.Itoa(i), "/topic/a", "receipt", "r")
+		c.ExpectReceipt("r")
+	}
+	subscribeDurably(c, "last", "/topic/a")
+	c.ExpectError("max_payload is raised")
+}
+
 // restoreOnSingleNode makes a backup of d, and restores it on a new node.
 func (d *deployment) restoreOnSingleNode() *deployment {
 	file := rig.StartBackup(d.T, d.nodes[0].ListenerAddr("admin")).Finish()

@@ -197,6 +197,7 @@ var clientErrorsByCause = []struct {
 			"allow that until its backlog is consumed, or purge it",
 	}},
 	{storedtopic.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
+	{storedtopic.ErrCheckpointLimit, &Error{Text: "cannot create more durable subscriptions unless max_payload is raised on the NATS servers"}},
 	{storedtopic.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
 	{share.ErrDurables, &Error{
 		Text: "cannot create the durable subscription because this user has reached limits.user_share of the durable subscriptions",

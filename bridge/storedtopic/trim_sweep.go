@@ -282,7 +282,7 @@ func (r *trimRound) sweepReplicas() error {
 			_, err = r.purgeUpTo(ctx, filter, sc.floor)
 			cancel()
 		}
-		if err != nil && !errors.Is(err, errNoReplica) {
+		if err != nil {
 			return err
 		}
 	}
@@ -338,9 +338,6 @@ func (r *trimRound) purge(filter string, seq uint64) (count uint64, _ error) {
 		seq = first.Sequence - 1
 	case err == nil:
 		count, err = r.purgeUpTo(ctx, filter, seq)
-	}
-	if errors.Is(err, errNoReplica) {
-		return 0, nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("purging subject %s: %w", filter, err)

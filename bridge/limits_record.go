@@ -37,9 +37,15 @@ func (b *Bridge) LoadLimits(ctx context.Context) (record []byte, err error) {
 		record, err = b.fetchLimits(ctx)
 	}
 	if dir := b.cfg.Broker.StoreDir(); record == nil && dir != "" {
-		record, _ = os.ReadFile(filepath.Join(dir, limitsFile)) // An unreadable file is like a missing one.
+		record = ReadLimitsFile(dir)
 	}
 	return record, err
+}
+
+// ReadLimitsFile returns the record in a data directory, or nil if it is missing or unreadable.
+func ReadLimitsFile(dir string) []byte {
+	record, _ := os.ReadFile(filepath.Join(dir, limitsFile))
+	return record
 }
 
 // SaveLimits stores a record for LoadLimits. isChange is false if the record replaces no other one, and confirms

@@ -21,6 +21,7 @@ func (s *Server) newBackupNode() *backup.Node {
 		StoredTopics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
 		DurableTopics: resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics),
 		CloseClients:  s.sessions.Drain,
+		DecodeLimits:  decodeLimits,
 	})
 }
 

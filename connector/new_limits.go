@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
@@ -59,6 +61,15 @@ func describeConfirmation(code string) string {
 type limitsRecord struct {
 	Since  time.Time              `json:"since"`
 	Limits resolve.DeletingLimits `json:"limits"`
+}
+
+// decodeLimits implements backup.Config.DecodeLimits.
+func decodeLimits(data []byte) (func(channel string) queue.Settings, config.Store) {
+	var record limitsRecord
+	if json.Unmarshal(data, &record) != nil {
+		record = limitsRecord{}
+	}
+	return record.Limits.QueueSettings(), record.Limits.Store()
 }
 
 // checkNewLimits returns a DropError if the node's limits are new, would delete messages, and are not confirmed.

@@ -49,15 +49,17 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 	if err := n.checkCanHold(ctx); err != nil {
 		return Summary{}, err
 	}
-	return n.write(ctx, w)
+	limits, _ := n.cfg.Bridge.LoadLimits(ctx) // Without them, a restore is only more careful.
+	return n.write(ctx, w, limits)
 }
 
-// write writes a backup of the streams to w.
-func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
+// write writes a backup of the streams to w. limits becomes manifest.Limits.
+func (n *Node) write(ctx context.Context, w io.Writer, limits []byte) (Summary, error) {
 	out := w
 	c := &creation{Node: n, copies: make(map[string]*trackedStream), bytesInFlight: semaphore.NewWeighted(maxBytesInFlight)}
 	c.zip = zip.NewWriter(writerFunc(func(p []byte) (int, error) { return out.Write(p) }))
 	c.Format = formatVersion
+	c.Limits = limits
 	c.DataFormat = n.cfg.Broker.DataFormat().Format
 	c.Summary.StartedAt = time.Now().UTC()
 	names, err := n.listMessageStreams()

@@ -41,6 +41,8 @@ type manifest struct {
 	LastRedoSequence uint64 `json:"last_redo_sequence"`
 	// DefaultHost is the stored name of the default virtual host, if it has one.
 	DefaultHost string `json:"default_host,omitempty"`
+	// Limits is the result of Bridge.LoadLimits. Earlier backups lack it, so each limit of a restore counts as new.
+	Limits []byte `json:"limits,omitempty"`
 }
 
 // savedStream is one stream in a backup.

@@ -11,8 +11,10 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -61,6 +63,8 @@ type Config struct {
 	AllowDurable func(subject string) bool
 	// DurableTopics lists the subjects of destinations.durable_topics. It may be empty.
 	DurableTopics []string
+	// DecodeLimits returns the settings in a result of Bridge.LoadLimits. An empty or invalid record has no limits.
+	DecodeLimits func(record []byte) (func(channel string) queue.Settings, config.Store)
 	// CloseClients closes the connections of this node's clients, and waits until they have ended.
 	CloseClients func(context.Context) (int, error)
 }

@@ -73,6 +73,6 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	if err := n.MigrateDirectory(ctx); err != nil {
 		return err
 	}
-	_, err = n.write(ctx, w)
+	_, err = n.write(ctx, w, bridge.ReadLimitsFile(d.Path))
 	return err
 }

@@ -57,6 +57,7 @@ type expiringConsumer struct {
 func (r *restoration) plan(ctx context.Context) error {
 	slices.Sort(r.file.Transactions)
 	r.summary = Summary{StartedAt: r.file.Summary.StartedAt, Transactions: len(r.file.Transactions)}
+	r.savedQueueSettings, r.savedStore = r.cfg.DecodeLimits(r.file.Limits)
 	migration, err := r.findMigration(ctx)
 	if err != nil {
 		return err
@@ -156,7 +157,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snaps
 		return errors.New("the stream must not have consumers")
 	}
 	records := transaction.NewRecordChecker(r.isDestination)
-	excess := r.newExcess(s)
+	excess := stream.Excess{Limits: r.deletingLimits(s)}
 	maxPayload := int(r.cfg.Broker.ControlConn.MaxPayload())
 	for m, data := range r.restoredMessages(s, snapshot) {
 		switch {
@@ -170,12 +171,15 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snaps
 			}
 		case isMessageSubject(m.Name):
 			r.summary.Messages++
-			excess.add(m)
+			// A restore is expected to drop the messages that exceed the stream's own age limit.
+			if storedAt := time.Unix(0, m.Timestamp); s.config.MaxAge <= 0 || time.Since(storedAt) <= s.config.MaxAge {
+				excess.Add(m.Name, storedAt, m.PayloadSize)
+			}
 		}
 		s.state.Msgs++
 		s.state.Bytes += uint64(storedSize(m))
 	}
-	if count := excess.count(); count > 0 {
+	if count := excess.Count(); count > 0 {
 		return refusef("the limits in this server's settings would delete %d of the messages of %s; "+
 			"restore with limits that keep them, and lower the limits afterwards", count, r.describe(&s.config))
 	}
@@ -189,6 +193,23 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, snaps
 		s.config.MaxBytes = max(s.config.MaxBytes, int64(s.state.Bytes))
 	}
 	return cmp.Or(snapshot.err, records.Finish())
+}
+
+// deletingLimits returns the limits of this server's settings that could delete restored messages of s.
+func (r *restoration) deletingLimits(s *plannedStream) (limits stream.DeletingLimits) {
+	switch b := r.cfg.Bridge; s.kind {
+	case queueStream:
+		channel := r.queueChannel(&s.config)
+		limits = b.Queues.DeletingLimits(channel, &s.config, r.savedQueueSettings(channel))
+	case sessionStream:
+		limits = b.SessionQueues.DeletingLimits()
+	default:
+		limits = b.StoredTopics.DeletingLimits(&s.config, r.savedStore)
+	}
+	if !stream.IsLower(limits.MaxPerSubject, s.config.MaxMsgsPerSubject) {
+		limits.MaxPerSubject = 0
+	}
+	return limits
 }
 
 func storedSize(m *archive.Header) int {

@@ -12,7 +12,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 const (
@@ -45,6 +47,9 @@ type restoration struct {
 	// transactions that the restored queues do not contain.
 	replaced []*plannedStream
 	summary  Summary
+	// These are the settings of the server that made the backup.
+	savedQueueSettings func(channel string) queue.Settings
+	savedStore         config.Store
 }
 
 // Restore reads a backup from source and restores it for all nodes. It first copies the backup to a temporary file, in

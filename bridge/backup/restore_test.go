@@ -379,6 +379,42 @@ func TestRestoreIsRefusedIfLowerAgeLimitWouldDeleteMessages(t *testing.T) {
 	})
 }
 
+func TestRestoreIsRefusedIfLowerDurableMaxAgeWouldDeleteMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		maxAge := func(age time.Duration) option { return func(c *connector.Config) { c.Store.DurableMaxAge = age } }
+		source := startNode(t, maxAge(2*time.Minute))
+		source.subscribeDurably("/topic/news/a")
+		source.send("/topic/news/a", "old")
+		time.Sleep(time.Minute)
+		source.send("/topic/news/a", "new")
+		file := source.backup()
+		const want = "delete 1 of the messages of the topics with durable subscriptions"
+		startNode(t, maxAge(30*time.Second)).expectResponse("restore", file, http.StatusConflict, want)
+		startNode(t, maxAge(30*time.Second), externalNATS(t)).expectResponse("restore", file, http.StatusConflict, want)
+		time.Sleep(90 * time.Second) // The old message has expired since the backup.
+		startNode(t, maxAge(2*time.Minute)).restore(file)
+	})
+}
+
+// TestQueueAboveUnchangedLengthLimitIsRestored saves a queue that has yet to drop its oldest message.
+func TestQueueAboveUnchangedLengthLimitIsRestored(t *testing.T) {
+	t.Parallel()
+	limit := func(c *connector.Config) {
+		c.Queues.Settings = []connector.QueueSetting{{Queue: "orders", MaxLengthBytes: 6}}
+	}
+	bubble.Run(t, func(t *testing.T) {
+		source := startNode(t, limit)
+		source.send("/queue/orders", "one")
+		time.Sleep(5 * time.Second)
+		for _, body := range []string{"two", "six"} { // Only the next SEND trims the messages of native clients.
+			_, err := source.js.Publish(t.Context(), "stomp.queue.orders", []byte(body))
+			must(t, err)
+		}
+		startNode(t, limit).expectResponse("restore", source.backup(), http.StatusOK, `"messages":3`)
+	})
+}
+
 // TestNodeRefusesClientsDuringRestore pauses a node as if another node were restoring a backup. The restoring node then
 // crashes.
 func TestNodeRefusesClientsDuringRestore(t *testing.T) {

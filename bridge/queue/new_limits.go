@@ -26,12 +26,6 @@ type streamIdentity struct {
 	createdAt int64
 }
 
-// storedMessage is what the limits of a queue need to know about a message.
-type storedMessage struct {
-	seq       uint64
-	bodyBytes int64
-}
-
 // isStarting reports whether the node has yet to check its limits and the format of the data. It must then delete
 // nothing, although it may already know queues from other nodes.
 func (m *Manager) isStarting() bool {
@@ -63,35 +57,38 @@ func (m *Manager) FindLosses(ctx context.Context, streams []*jetstream.StreamInf
 	return all, nil
 }
 
-// DeletingLimits returns the limits that the settings will give to the restored stream of a queue.
-func (m *Manager) DeletingLimits(channel string, restored *jetstream.StreamConfig) (limits stream.DeletingLimits) {
-	settings, stored := m.Settings(channel), ArgumentsOfStream(restored)
-	if !m.cfg.Broker.IsExternal() { // There, a queue keeps its maximum age.
-		limits.MaxAge = settings.StreamMaxAge(stored)
+// DeletingLimits returns the limits of a queue that delete messages, and are lower than those that its stream had with
+// the previous settings.
+func (m *Manager) DeletingLimits(channel string, cfg *jetstream.StreamConfig, previous Settings) (limits stream.DeletingLimits) {
+	settings, stored := m.Settings(channel), ArgumentsOfStream(cfg)
+	// On external NATS, a queue keeps its maximum age.
+	if maxAge := settings.StreamMaxAge(stored); stream.IsLower(maxAge, cfg.MaxAge) && !m.cfg.Broker.IsExternal() {
+		limits.MaxAge = maxAge
 	}
-	if inEffect := settings.Arguments(stored); inEffect.DropsOverflow() {
-		limits.MaxPerSubject = inEffect.MaxLength
-		if inEffect.MaxLengthBytes == settings.MaxLengthBytes { // Any other limit is the queue's own.
-			limits.MaxBodyBytes = settings.MaxLengthBytes
-		}
+	before, after := previous.Arguments(stored), settings.Arguments(stored)
+	if !after.DropsOverflow() {
+		return limits
+	}
+	if stream.IsLower(after.MaxLength, cfg.MaxMsgsPerSubject) {
+		limits.MaxPerSubject = after.MaxLength
+	}
+	if !before.DropsOverflow() || stream.IsLower(after.MaxLengthBytes, before.MaxLengthBytes) {
+		limits.MaxBodyBytes = after.MaxLengthBytes
 	}
 	return limits
 }
 
 // findQueueLosses returns the losses of one queue. No message counts in two of them.
 func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream.StreamInfo, previous Settings, isTarget bool) (losses []stream.Loss, err error) {
-	stored := ArgumentsOfStream(&info.Config)
-	before, after := previous.Arguments(stored), q.settings.Arguments(stored)
-	maxAge := q.settings.StreamMaxAge(stored)
-	if !stream.IsLower(maxAge, info.Config.MaxAge) || m.cfg.Broker.IsExternal() { // There, a queue keeps its maximum age.
-		maxAge = 0
-	}
-	lengthLimits := newLengthLimits(before, after, info)
-	if maxAge > 0 || lengthLimits.hasLengthLimit() {
-		if losses, err = m.findExcess(ctx, q, info, maxAge, lengthLimits); err != nil {
+	limits := m.DeletingLimits(q.channel, &info.Config, previous)
+	if limits.MaxAge > 0 || stream.IsLower(limits.MaxPerSubject, int64(info.State.Msgs)) ||
+		stream.IsLower(limits.MaxBodyBytes, int64(info.State.Bytes)) {
+		if losses, err = m.findExcess(ctx, q, info, limits); err != nil {
 			return nil, err
 		}
 	}
+	stored := ArgumentsOfStream(&info.Config)
+	before, after := previous.Arguments(stored), q.settings.Arguments(stored)
 	if !stream.IsLower(after.idleLifetime(), before.idleLifetime()) || isTarget || m.holdsDeadLetters(ctx, q) {
 		return losses, nil
 	}
@@ -103,29 +100,23 @@ func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream
 	return append(losses, stream.Loss{Place: "queue " + q.channel, Limit: limit, Count: uint64(max(count, 0))}), err
 }
 
-// findExcess reads a queue, and returns the messages that exceed maxAge, unless that is 0, and lengthLimits.
-func (m *Manager) findExcess(ctx context.Context, q *queue, info *jetstream.StreamInfo, maxAge time.Duration, lengthLimits Arguments) ([]stream.Loss, error) {
-	var expired, live []storedMessage
-	var neverDueSeqs []uint64
-	now := time.Now()
+// findExcess reads a queue, and returns the messages that exceed limits.
+func (m *Manager) findExcess(ctx context.Context, q *queue, info *jetstream.StreamInfo, limits stream.DeletingLimits) ([]stream.Loss, error) {
+	excess := stream.Excess{Limits: limits}
+	var seqs, neverDueSeqs []uint64
 	err := stream.ScanSubject(ctx, m.cfg.Broker, info, q.subject, func(msg *nats.Msg, seq uint64, storedAt time.Time) {
-		endOfLife := storedAt.Add(maxAge)
-		if maxAge > 0 && !endOfLife.After(now) {
-			expired = append(expired, storedMessage{seq: seq})
-			return
-		}
-		live = append(live, storedMessage{seq, int64(len(msg.Data))})
-		if maxAge > 0 && message.DueTimeMillis(msg.Header) >= endOfLife.UnixMilli() {
+		excess.Add(q.subject, storedAt, int64(len(msg.Data)))
+		seqs = append(seqs, seq)
+		if limits.MaxAge > 0 && message.DueTimeMillis(msg.Header) >= storedAt.Add(limits.MaxAge).UnixMilli() {
 			neverDueSeqs = append(neverDueSeqs, seq)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	dropped := lengthLimits.excess(live)
-	if len(dropped) > 0 {
-		neverDueSeqs = slices.DeleteFunc(neverDueSeqs, func(seq uint64) bool { return seq <= dropped[len(dropped)-1].seq })
-	}
+	head := seqs[:excess.Count()]
+	expired, dropped := head[:excess.ExpiredCount], head[excess.ExpiredCount:]
+	neverDueSeqs = slices.DeleteFunc(neverDueSeqs, func(seq uint64) bool { return len(head) > 0 && seq <= head[len(head)-1] })
 	place := "queue " + q.channel
 	return []stream.Loss{
 		{Place: place, Limit: "max_age", Count: uint64(len(expired)), Delete: m.deleteHeadFunc(q, info, expired, true)},
@@ -142,39 +133,11 @@ func (a Arguments) idleLifetime() time.Duration {
 	return a.Expires
 }
 
-// newLengthLimits returns those length limits of after that drop messages, are new, and may be exceeded by the stream.
-func newLengthLimits(before, after Arguments, info *jetstream.StreamInfo) (limits Arguments) {
-	if !after.DropsOverflow() {
-		return limits
-	}
-	if stream.IsLower(after.MaxLength, info.Config.MaxMsgsPerSubject) && int64(info.State.Msgs) > after.MaxLength {
-		limits.MaxLength = after.MaxLength
-	}
-	isNew := !before.DropsOverflow() || stream.IsLower(after.MaxLengthBytes, before.MaxLengthBytes)
-	if isNew && int64(info.State.Bytes) > after.MaxLengthBytes {
-		limits.MaxLengthBytes = after.MaxLengthBytes
-	}
-	return limits
-}
-
-// excess returns the oldest of the messages, which do not fit within the length limits.
-func (a Arguments) excess(messages []storedMessage) []storedMessage {
-	var count, bodyBytes int64
-	for i, msg := range slices.Backward(messages) {
-		count++
-		bodyBytes += msg.bodyBytes
-		if stream.IsLower(a.MaxLength, count) || a.MaxLengthBytes > 0 && bodyBytes > a.MaxLengthBytes {
-			return messages[:i+1]
-		}
-	}
-	return nil
-}
-
 // deleteHeadFunc returns a stream.Loss.Delete for the oldest messages of a queue. JetStream would delete them too, but
 // does not say how many.
-func (m *Manager) deleteHeadFunc(q *queue, info *jetstream.StreamInfo, head []storedMessage, isExpired bool) func(context.Context) (uint64, error) {
+func (m *Manager) deleteHeadFunc(q *queue, info *jetstream.StreamInfo, head []uint64, isExpired bool) func(context.Context) (uint64, error) {
 	return func(ctx context.Context) (uint64, error) {
-		count, err := m.cfg.Broker.PurgeSubjectBefore(ctx, q.stream.Name, q.subject, head[len(head)-1].seq+1)
+		count, err := m.cfg.Broker.PurgeSubjectBefore(ctx, q.stream.Name, q.subject, head[len(head)-1]+1)
 		if err != nil {
 			return 0, err
 		}

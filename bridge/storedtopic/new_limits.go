@@ -67,17 +67,18 @@ func (m *Manager) FindLosses(ctx context.Context, info *jetstream.StreamInfo, pr
 	return []stream.Loss{loss}, nil
 }
 
-// DeletingLimits returns the limits of Config.Store that JetStream will apply to a restored stream. It returns no
-// limits for a stream that does not store topics.
-func (m *Manager) DeletingLimits(restored *jetstream.StreamConfig) (limits stream.DeletingLimits) {
+// DeletingLimits returns the limits of Config.Store that will apply to a restored stream. previous holds the limits of
+// the server that saved it. DeletingLimits returns no limits for a stream that does not store topics.
+func (m *Manager) DeletingLimits(restored *jetstream.StreamConfig, previous config.Store) (limits stream.DeletingLimits) {
 	s := m.ownStream(restored.Name)
-	if s == nil || m.cfg.Broker.IsExternal() { // There, an existing stream keeps its limits.
+	if s == m.durableTopicsStream && stream.IsLower(m.cfg.Store.DurableMaxAge, previous.DurableMaxAge) {
+		limits.MaxAge = m.cfg.Store.DurableMaxAge
+	}
+	if s == nil || !s.isLog() || m.cfg.Broker.IsExternal() { // There, an existing stream keeps its limits.
 		return limits
 	}
 	cfg := s.limits()
-	if s.isLog() {
-		s.hold(&cfg)
-	}
+	s.hold(&cfg)
 	return stream.DeletingLimits{MaxAge: cfg.MaxAge, MaxPerSubject: cfg.MaxMsgsPerSubject}
 }
 

@@ -27,6 +27,49 @@ type DeletingLimits struct {
 	MaxBodyBytes  int64
 }
 
+// Excess counts the messages that Limits would delete. Set Limits, and call Add for the messages from oldest to newest.
+type Excess struct {
+	Limits DeletingLimits
+	// ExpiredCount is the number of messages beyond Limits.MaxAge.
+	ExpiredCount int
+
+	lengthBySubject map[string]int64
+	bodySizes       []int64 // of the newest messages that fit within Limits.MaxBodyBytes
+	bodyBytes       int64   // the sum of bodySizes
+	// These count the messages beyond Limits.MaxPerSubject and Limits.MaxBodyBytes.
+	overLengthCount, overBytesCount int
+}
+
+// Add counts one message.
+func (e *Excess) Add(subject string, storedAt time.Time, bodyBytes int64) {
+	if e.Limits.MaxAge > 0 && time.Since(storedAt) >= e.Limits.MaxAge {
+		e.ExpiredCount++
+		return
+	}
+	if e.Limits.MaxPerSubject > 0 {
+		if e.lengthBySubject == nil {
+			e.lengthBySubject = make(map[string]int64)
+		}
+		e.lengthBySubject[subject]++
+		if e.lengthBySubject[subject] > e.Limits.MaxPerSubject {
+			e.overLengthCount++
+		}
+	}
+	if e.Limits.MaxBodyBytes > 0 {
+		e.bodySizes = append(e.bodySizes, bodyBytes)
+		e.bodyBytes += bodyBytes
+		for e.bodyBytes > e.Limits.MaxBodyBytes {
+			e.bodyBytes -= e.bodySizes[0]
+			e.bodySizes = e.bodySizes[1:]
+			e.overBytesCount++
+		}
+	}
+}
+
+// Count returns the number of messages beyond any limit. Both length limits drop the oldest messages, so their counts
+// do not add up.
+func (e *Excess) Count() int { return e.ExpiredCount + max(e.overLengthCount, e.overBytesCount) }
+
 // IsLower reports whether limit is stricter than other. A value below 1 means no limit.
 func IsLower[T ~int64](limit, other T) bool { return limit > 0 && (other <= 0 || limit < other) }
 

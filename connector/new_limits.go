@@ -37,7 +37,8 @@ type DropError struct {
 	// Code is the value for Config.ConfirmDrop.
 	Code string
 
-	losses []stream.Loss
+	losses       []stream.Loss
+	isFirstStart bool // the previous limits are unknown
 }
 
 // Error lists the messages by queue, and says how to keep or delete them.
@@ -50,7 +51,12 @@ func (e *DropError) Error() string {
 	if len(e.losses) > maxListedLosses {
 		fmt.Fprintf(&text, "  and %d more lines\n", len(e.losses)-maxListedLosses)
 	}
-	return text.String() + "To keep the messages, restore the previous limits. To delete them, " + describeConfirmation(e.Code)
+	if e.isFirstStart {
+		text.WriteString("The last start did not record its limits, so they may be unchanged. To keep the messages, raise them.")
+	} else {
+		text.WriteString("To keep the messages, restore the previous limits.")
+	}
+	return text.String() + " To delete them, " + describeConfirmation(e.Code)
 }
 
 func describeConfirmation(code string) string {
@@ -87,14 +93,13 @@ func (s *Server) checkNewLimits(ctx context.Context) error {
 		s.bridge.SaveLimits(ctx, saved, false)
 		return nil
 	}
-	if !isRecorded && loadErr == nil {
-		if s.broker.IsCluster() && !s.broker.HadStoredData() { // A list would wait for the streams that a new cluster creates.
-			s.bridge.SaveLimits(ctx, encode(time.Time{}), false)
-			return nil
-		}
-		previous.Limits = limits // The data is new, or from a version without the record. Only the streams show a change.
+	// The data is new, or from a version without the record. A limit that the streams do not show counts as new.
+	isFirstStart := !isRecorded && loadErr == nil
+	if isFirstStart && s.broker.IsCluster() && !s.broker.HadStoredData() {
+		s.bridge.SaveLimits(ctx, encode(time.Time{}), false) // A list would wait for the streams that a new cluster creates.
+		return nil
 	}
-	losses, offlineStreams, err := s.findLosses(ctx, previous.Limits)
+	losses, offlineStreams, err := s.findLosses(ctx, previous.Limits, !isFirstStart)
 	code := fmt.Sprintf("drop-%.5x", sha256.Sum256(slices.Concat(saved, encode(time.Time{}))))
 	switch {
 	case err != nil:
@@ -107,7 +112,7 @@ func (s *Server) checkNewLimits(ctx context.Context) error {
 		return fmt.Errorf("the limits have changed, and may delete messages of %d streams that are offline, such as %s; "+
 			"to accept that instead of waiting, %s", len(offlineStreams), offlineStreams[0], describeConfirmation(code))
 	case len(losses) > 0:
-		refusal := &DropError{Code: code, losses: losses}
+		refusal := &DropError{Code: code, losses: losses, isFirstStart: isFirstStart}
 		for _, loss := range losses {
 			refusal.Count += loss.Count
 		}
@@ -125,14 +130,14 @@ func (s *Server) checkNewLimits(ctx context.Context) error {
 }
 
 // findLosses returns what the node's limits would delete, and the streams that it could not check.
-func (s *Server) findLosses(ctx context.Context, previous resolve.DeletingLimits) (losses []stream.Loss, offlineStreams []string, err error) {
+func (s *Server) findLosses(ctx context.Context, previous resolve.DeletingLimits, isKnown bool) (losses []stream.Loss, offlineStreams []string, err error) {
 	// A list of all streams would wait for the internal ones, which other starting nodes may be creating.
 	list, err := s.broker.ListStreams(ctx, stream.DedupMarkerWildcard)
 	if err != nil {
 		return nil, nil, err
 	}
 	topics := s.bridge.StoredTopics.LookUpTopicStreams(ctx) // These have no markers.
-	if losses, err = s.bridge.Queues.FindLosses(ctx, list.Streams, previous.QueueSettings()); err != nil {
+	if losses, err = s.bridge.Queues.FindLosses(ctx, list.Streams, previous.QueueSettings(), isKnown); err != nil {
 		return nil, nil, err
 	}
 	for _, info := range append(list.Streams, topics.Streams...) {

@@ -232,20 +232,69 @@ func TestConfirmationAppliesOnce(t *testing.T) {
 	}
 }
 
-// TestNewLimitsWithoutRecord starts on the data of a version that did not record its limits.
+// forgetLimits makes the data look like that of a version that did not record its limits.
+func (in *installation) forgetLimits() {
+	in.t.Helper()
+	var err error
+	if in.natsURL == "" {
+		err = os.Remove(filepath.Join(in.dir, "natstomp-limits.json"))
+	} else {
+		nc, js := natstest.Connect(in.t, in.natsURL)
+		defer nc.Close()
+		err = js.DeleteStream(in.t.Context(), "natstomp_limits")
+	}
+	if err != nil {
+		in.t.Fatal(err)
+	}
+}
+
 func TestNewLimitsWithoutRecord(t *testing.T) {
 	t.Parallel()
+	for _, isExternal := range []bool{false, true} {
+		t.Run(fmt.Sprint("external ", isExternal), func(t *testing.T) {
+			t.Parallel()
+			bubble.Run(t, func(t *testing.T) {
+				const unchanged = "{store: {durable_max_age: 2h}, queues: {expires: 1h, auto_delete: [b], " +
+					"settings: [{queue: a, max_length: 3, max_length_bytes: 300B}]}}"
+				in := newInstallation(t, isExternal)
+				srv := in.start(unchanged, "")
+				subscriber := srv.dial()
+				subscriber.subscribe("/topic/durable", "client", "durable-subscription-name", "d")
+				subscriber.Subscribe("b", "/queue/b")
+				subscriber.SendWithReceipt("DISCONNECT")
+				_ = subscriber.Close()
+				srv.sendTo("/queue/a", 3)
+				srv.sendTo("/queue/b", 4)
+				srv.sendTo("/queue/c", 5, "x-expires", "20000")
+				srv.sendTo("/topic/durable", 6)
+				srv.Stop()
+				in.forgetLimits()
+				time.Sleep(time.Minute)
+				for _, c := range []struct {
+					old, new string
+					lost     uint64
+				}{{"length: 3", "length: 2", 1}, {"300B", "100B", 2}, {"1h", "50s", 3}, {"[b]", "[a]", 3}, {"2h", "50s", 6}} {
+					in.expectRefusal(strings.Replace(unchanged, c.old, c.new, 1), "", c.lost)
+				}
+				in.expectStored(in.start(unchanged, ""), rig.QueueStream("a"), 3)
+			})
+		})
+	}
+}
+
+// TestBusyQueueWithoutRecord adds a node while a consumer works on a backlog that is older than the queue's expiry.
+func TestBusyQueueWithoutRecord(t *testing.T) {
+	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
-		const unchanged = "queues: {expires: 1h, settings: [{queue: a, max_length: 3}]}"
-		in := newInstallation(t, false)
+		const unchanged = "queues: {expires: 1m}"
+		in := newInstallation(t, true)
 		srv := in.start(unchanged, "")
-		srv.sendTo("/queue/a", 3)
-		srv.Stop()
-		if err := os.Remove(filepath.Join(in.dir, "natstomp-limits.json")); err != nil {
-			t.Fatal(err)
-		}
-		in.expectRefusal(strings.Replace(unchanged, "3", "2", 1), "", 1)
-		in.expectStored(in.start(unchanged, ""), rig.QueueStream("a"), 3)
+		srv.sendTo("/queue/a", 2)
+		time.Sleep(40 * time.Second)
+		srv.dial().subscribe("/queue/a", "client")
+		time.Sleep(40 * time.Second)
+		in.forgetLimits()
+		in.expectStored(in.start(unchanged, ""), rig.QueueStream("a"), 2)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -33,8 +34,9 @@ func (m *Manager) isStarting() bool {
 }
 
 // FindLosses returns what the settings would delete from the queues among streams. previous returns the settings that
-// were in effect before. FindLosses changes nothing, and may be called before Start.
-func (m *Manager) FindLosses(ctx context.Context, streams []*jetstream.StreamInfo, previous func(channel string) Settings) ([]stream.Loss, error) {
+// were in effect before. If isKnown is false, it must return no limits, and an expiry counts only for the queues that
+// seem abandoned. FindLosses changes nothing, and may be called before Start.
+func (m *Manager) FindLosses(ctx context.Context, streams []*jetstream.StreamInfo, previous func(channel string) Settings, isKnown bool) ([]stream.Loss, error) {
 	isTarget := make(map[string]bool)
 	for _, info := range streams {
 		isTarget[m.Settings(ChannelOfStream(&info.Config)).ownTarget(ArgumentsOfStream(&info.Config))] = true
@@ -48,7 +50,8 @@ func (m *Manager) FindLosses(ctx context.Context, streams []*jetstream.StreamInf
 		}
 		// newQueue would use up the stream's saved watermark.
 		q := &queue{stream: &stream.Stream{Name: info.Config.Name}, channel: channel, subject: route.Subject, settings: m.Settings(channel)}
-		losses, err := m.findQueueLosses(ctx, q, info, previous(channel), isTarget[channel])
+		mayExpire := !isTarget[channel] && (isKnown || m.seemsAbandoned(ctx, q, info))
+		losses, err := m.findQueueLosses(ctx, q, info, previous(channel), mayExpire)
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return nil, fmt.Errorf("reading queue %s: %w", channel, err)
 		}
@@ -79,7 +82,7 @@ func (m *Manager) DeletingLimits(channel string, cfg *jetstream.StreamConfig, pr
 }
 
 // findQueueLosses returns the losses of one queue. No message counts in two of them.
-func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream.StreamInfo, previous Settings, isTarget bool) (losses []stream.Loss, err error) {
+func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream.StreamInfo, previous Settings, mayExpire bool) (losses []stream.Loss, err error) {
 	limits := m.DeletingLimits(q.channel, &info.Config, previous)
 	if limits.MaxAge > 0 || stream.IsLower(limits.MaxPerSubject, int64(info.State.Msgs)) ||
 		stream.IsLower(limits.MaxBodyBytes, int64(info.State.Bytes)) {
@@ -89,7 +92,7 @@ func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream
 	}
 	stored := ArgumentsOfStream(&info.Config)
 	before, after := previous.Arguments(stored), q.settings.Arguments(stored)
-	if !stream.IsLower(after.idleLifetime(), before.idleLifetime()) || isTarget || m.holdsDeadLetters(ctx, q) {
+	if !stream.IsLower(after.idleLifetime(), before.idleLifetime()) || !mayExpire || m.holdsDeadLetters(ctx, q) {
 		return losses, nil
 	}
 	count, err := m.countMessages(ctx, router.Route{Channel: q.channel, Subject: q.subject})
@@ -98,6 +101,28 @@ func (m *Manager) findQueueLosses(ctx context.Context, q *queue, info *jetstream
 	}
 	limit := "expires or auto_delete, after " + config.FormatDuration(after.idleLifetime()) + " without a consumer"
 	return append(losses, stream.Loss{Place: "queue " + q.channel, Limit: limit, Count: uint64(max(count, 0))}), err
+}
+
+// seemsAbandoned reports whether a queue has an expiry that may be new, and has delivered nothing for that long
+// although it had a message. With an unchanged expiry, such a queue would normally be gone. It returns true if NATS
+// cannot tell.
+func (m *Manager) seemsAbandoned(ctx context.Context, q *queue, info *jetstream.StreamInfo) bool {
+	inEffect := q.settings.Arguments(ArgumentsOfStream(&info.Config))
+	lifetime := inEffect.idleLifetime()
+	if lifetime == 0 || inEffect.AutoDelete && info.Config.Metadata[expiryMetadataKey] == strconv.FormatInt(lifetime.Milliseconds(), 10) {
+		return false // applyAutoDelete has stored that value, so it is not new.
+	}
+	// info.State.FirstTime may belong to the marker of a transaction.
+	oldest, err := m.cfg.Broker.GetFromLeader(ctx, q.stream.Name, map[string]any{"seq": 1, "next_by_subj": q.subject})
+	if err == nil && time.Since(oldest.Time) < lifetime {
+		return false
+	}
+	consumer, err := m.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
+	if err != nil { // A single node loses the consumer when it stops.
+		return true
+	}
+	deliveredAt := consumer.CachedInfo().Delivered.Last
+	return deliveredAt == nil || time.Since(*deliveredAt) >= lifetime
 }
 
 // findExcess reads a queue, and returns the messages that exceed limits.

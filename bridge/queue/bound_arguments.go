@@ -8,9 +8,9 @@ import (
 )
 
 // CheckBoundArguments calls check with the arguments that correspond to the limits of a bound stream, and returns its
-// result. The binding must name a stream. The first call for a stream waits for NATS.
-func (m *Manager) CheckBoundArguments(binding *router.Binding, check func(inEffect Arguments) error) error {
-	return m.cfg.Streams.CheckBoundConfig(binding, func(cfg *jetstream.StreamConfig) error {
+// result. The first call for a binding waits for NATS.
+func (m *Manager) CheckBoundArguments(route router.Route, check func(inEffect Arguments) error) error {
+	return m.cfg.Streams.CheckBoundConfig(route, func(cfg *jetstream.StreamConfig) error {
 		inEffect := Arguments{MessageTTL: cfg.MaxAge}
 		if cfg.Discard == jetstream.DiscardOld {
 			inEffect.MaxLength = max(cfg.MaxMsgs, 0)

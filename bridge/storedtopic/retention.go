@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
 )
 
 // STORE and TOPICS are logs: they retain their messages for replays. JetStream deletes a log's oldest messages, whoever
@@ -27,12 +28,38 @@ const (
 	releaseDelay = time.Minute
 )
 
-// HistoryAge returns how long the settings retain the messages that no durable subscription needs, or 0 for ever.
-func HistoryAge(store config.Store) time.Duration {
+// historyAge returns how long the settings retain the messages that no durable subscription needs, or 0 for ever.
+func historyAge(store config.Store) time.Duration {
 	if store.MaxAge == config.AutoAge {
 		return defaultMaxAge
 	}
 	return store.MaxAge
+}
+
+// AgeLimits returns how long a topic in STORE or TOPICS retains its messages: those that no durable subscription needs,
+// and those of a backlog. 0 means for ever. On external NATS, an existing stream keeps its limits, and AgeLimits may
+// wait to read them.
+func (m *Manager) AgeLimits(route router.Route) (history, backlog time.Duration, err error) {
+	s := m.configuredTopicsStream
+	if route.Pattern == router.Store {
+		s = m.storeStream
+	}
+	info := s.lastInfo.Load()
+	if info == nil && m.cfg.Broker.IsExternal() {
+		err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+			info, err = s.currentInfo(ctx)
+			return err
+		})
+		if err != nil && !isNotFound(err) {
+			return 0, 0, err
+		}
+	}
+	if info == nil || !m.cfg.Broker.IsExternal() {
+		return historyAge(m.cfg.Store), max(m.cfg.Store.MaxAge, 0), nil
+	}
+	held := jetstream.StreamConfig{MaxAge: info.Config.MaxAge, Metadata: map[string]string{}}
+	s.hold(&held)
+	return info.Config.MaxAge + heldAge(&info.Config), held.MaxAge, nil
 }
 
 func (s *topicStream) isLog() bool { return s.name != durableTopicsStreamName }

@@ -171,7 +171,7 @@ func (s *topicStream) limits() jetstream.StreamConfig {
 		// JetStream then deletes no message, even if MaxBytes is lowered below the size of the stream.
 		store.MaxAge, store.MaxMessages, discard = 0, 0, jetstream.DiscardNew
 	}
-	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), HistoryAge(store))
+	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), historyAge(store))
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
 	c.Retention, c.Discard, c.MaxMsgsPerSubject = jetstream.LimitsPolicy, discard, int64(store.MaxMessages)
 	return c

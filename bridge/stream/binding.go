@@ -92,23 +92,41 @@ func (c *Client) checkSafeToSend(binding *router.Binding) error {
 	return err
 }
 
-// CheckBoundConfig returns the result of check for the configuration of the stream that a binding names. It reads the
-// configuration once, and again after check has failed.
-func (c *Client) CheckBoundConfig(binding *router.Binding, check func(*jetstream.StreamConfig) error) error {
-	cfg, err := c.boundConfigs.Get(binding.Stream, func() (*jetstream.StreamConfig, error) {
-		s, err := c.FindStream(binding.Stream)
-		if err != nil {
-			return nil, BindingError(binding, err)
-		}
-		return &s.CachedInfo().Config, nil
-	})
-	if err == nil {
-		err = check(cfg)
+// CheckBoundConfig returns the result of check for the configuration of the stream that stores a bound destination. It
+// reads the configuration once, and again after check has failed.
+func (c *Client) CheckBoundConfig(route router.Route, check func(*jetstream.StreamConfig) error) error {
+	binding := route.Binding
+	read := func() (*jetstream.StreamConfig, error) { return c.readBoundConfig(route) }
+	cfg, err := c.boundConfigs.Get(binding.Destination, read)
+	if err == nil && binding.Stream == "" && !router.AnyCovers(cfg.Subjects, route.Subject) {
+		cfg, err = read() // The destinations under a prefix can have different streams.
 	}
 	if err != nil {
-		c.boundConfigs.forget(binding.Stream)
+		return BindingError(binding, err)
+	}
+	if err = check(cfg); err != nil {
+		c.boundConfigs.forget(binding.Destination)
 	}
 	return err
+}
+
+// readBoundConfig returns the configuration of the stream that a binding names, or else of the one that has the
+// route's subject.
+func (c *Client) readBoundConfig(route router.Route) (cfg *jetstream.StreamConfig, err error) {
+	err = c.Retry(func(ctx context.Context) (err error) {
+		name := route.Binding.Stream
+		if name == "" {
+			if name, err = c.cfg.Broker.JS.StreamNameBySubject(ctx, route.Subject); err != nil {
+				return err
+			}
+		}
+		s, err := c.cfg.Broker.JS.Stream(ctx, name)
+		if err == nil {
+			cfg = &s.CachedInfo().Config
+		}
+		return err
+	})
+	return cfg, err
 }
 
 // IsUnsafeConsumer reports whether a restarted server can take a bound consumer's unacked messages for acked (see

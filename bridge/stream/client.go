@@ -72,7 +72,7 @@ type Client struct {
 	checkedBindings Cache[bool]    // the destinations whose bindings have passed CheckBoundSubjects
 	safeBindings    Cache[bool]    // the destinations whose bindings have passed checkSafeToSend
 
-	boundConfigs Cache[*jetstream.StreamConfig] // by stream name; see CheckBoundConfig
+	boundConfigs Cache[*jetstream.StreamConfig] // by bound destination; see CheckBoundConfig
 
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator

@@ -8,8 +8,9 @@ const subscribeWithRange = SubscribeReplay | SubscribeBrowser
 // LongerMaxAge applies to a client that expects a longer history than its topic has.
 var LongerMaxAge = &Rule{
 	Name: "x-max-age", Brokers: RabbitMQ, Scope: subscribeAnyTopic | SendTopic | SendTopicStore, Handling: Refused,
-	Condition: "the destination is a stored topic, and the value is longer than `store.max_age` (7 days by default)",
-	Text:      "the topic would delete messages that this header keeps; remove the header, or raise `store.max_age`",
+	Condition: "the destination is a stored topic, and the value is longer than the age limit of its stream (7 days by default)",
+	Text: "the topic would delete messages that this header keeps; remove the header, or raise `store.max_age` " +
+		"(for a bound stream or on external NATS, the `max_age` of the stream)",
 }
 
 var replayRules = slices.Concat(

@@ -29,7 +29,9 @@ type Backend interface {
 	// unchanged.
 	ResolveQueue(route router.Route) router.Route
 	// CheckBoundArguments passes the limits of a bound stream to check, and returns its result.
-	CheckBoundArguments(binding *router.Binding, check func(inEffect queue.Arguments) error) error
+	CheckBoundArguments(route router.Route, check func(inEffect queue.Arguments) error) error
+	// StoredTopicAges returns the age limits of a stored topic; see storedtopic.Manager.AgeLimits.
+	StoredTopicAges(route router.Route) (history, backlog time.Duration, err error)
 	// QueueExists implements access.QueueFinder.
 	QueueExists(route router.Route, use router.Use) (bool, error)
 	// DefaultHostName returns the stored name of the default virtual host, or "" if there is none.

@@ -1,6 +1,8 @@
 package backend
 
 import (
+	"time"
+
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -75,8 +77,12 @@ func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	return asPull(b.Queues.Subscribe(req))
 }
 
-func (b natsBackend) CheckBoundArguments(binding *router.Binding, check func(queue.Arguments) error) error {
-	return b.Queues.CheckBoundArguments(binding, check)
+func (b natsBackend) CheckBoundArguments(route router.Route, check func(queue.Arguments) error) error {
+	return b.Queues.CheckBoundArguments(route, check)
+}
+
+func (b natsBackend) StoredTopicAges(route router.Route) (history, backlog time.Duration, err error) {
+	return b.StoredTopics.AgeLimits(route)
 }
 
 func (b natsBackend) EnsureQueue(s bridge.Send) error {

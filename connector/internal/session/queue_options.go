@@ -2,12 +2,12 @@ package session
 
 import (
 	"slices"
+	"time"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
-	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -49,11 +49,11 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	if route.IsSessionQueue {
 		return nil, headers.CheckSessionQueueArguments(f, &c.env.Queues)
 	}
-	if !headers.HasQueueArguments(f) || route.Binding != nil && route.Binding.Stream == "" {
+	if !headers.HasQueueArguments(f) {
 		return nil, nil
 	}
 	if route.Binding != nil {
-		return nil, c.env.Backend.CheckBoundArguments(route.Binding, headers.NewBoundQueueCheck(f))
+		return nil, c.env.Backend.CheckBoundArguments(*route, headers.NewBoundQueueCheck(f))
 	}
 	if destination == "" {
 		destination = f.Get("destination")
@@ -102,25 +102,29 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	return request, nil
 }
 
-// checkTopicRetention refuses a frame to a topic that asks to keep messages longer than the store's settings do.
+// checkTopicRetention refuses a frame to a topic that asks to keep messages longer than the topic's stream does.
 func (c *Conn) checkTopicRetention(f *frame.Frame, route *router.Route, scope compat.Scope) error {
 	isDurable := scope == compat.SubscribeDurable || scope == compat.SubscribeVirtualTopic
-	if _, hasMaxAge := f.Lookup("x-max-age"); !hasMaxAge && !isDurable {
+	if _, hasMaxAge := f.Lookup("x-max-age"); !hasMaxAge && (!isDurable || !headers.HasQueueArguments(f)) {
 		return nil
 	}
-	isStored := route.Pattern == router.Store && route.Binding == nil ||
-		route.Pattern == router.Events && router.AnyCovers(c.env.StoredTopics, route.Subject)
-	backlogAge := c.env.Store.DurableMaxAge
-	if isStored {
-		backlogAge = max(c.env.Store.MaxAge, 0)
-		if err := headers.CheckMaxAge(f, storedtopic.HistoryAge(c.env.Store)); err != nil {
+	check := func(history, backlog time.Duration) error {
+		if err := headers.CheckMaxAge(f, history); err != nil || !isDurable {
 			return err
 		}
+		return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: backlog})
 	}
-	if !isDurable || route.Pattern == router.Store && !isStored {
-		return nil
+	switch {
+	case route.Pattern != router.Queues && route.Binding != nil && route.Binding.Stream != "":
+		return c.env.Backend.CheckBoundArguments(*route, func(a queue.Arguments) error { return check(a.MessageTTL, a.MessageTTL) })
+	case route.Pattern == router.Store, route.Pattern == router.Events && router.AnyCovers(c.env.StoredTopics, route.Subject):
+		history, backlog, err := c.env.Backend.StoredTopicAges(*route)
+		if err != nil {
+			return err
+		}
+		return check(history, backlog)
 	}
-	return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: backlogAge})
+	return check(0, c.env.Store.DurableMaxAge)
 }
 
 // parseDeadLetterTarget returns the channel of the queue that f names for the dead letters of source, or "" if it names

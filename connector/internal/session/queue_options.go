@@ -115,6 +115,8 @@ func (c *Conn) checkTopicRetention(f *frame.Frame, route *router.Route, scope co
 		return headers.CheckUnusedArguments(f, queue.Arguments{MessageTTL: backlog})
 	}
 	switch {
+	case check(time.Nanosecond, time.Nanosecond) == nil:
+		return nil // Any retention will do, so the frame need not wait for NATS.
 	case route.Pattern != router.Queues && route.Binding != nil && route.Binding.Stream != "":
 		return c.env.Backend.CheckBoundArguments(*route, func(a queue.Arguments) error { return check(a.MessageTTL, a.MessageTTL) })
 	case route.Pattern == router.Store, route.Pattern == router.Events && router.AnyCovers(c.env.StoredTopics, route.Subject):

@@ -188,6 +188,61 @@ func TestInterruptedCreation(t *testing.T) {
 	})
 }
 
+// TestUnwrittenSettings builds the states in which a power cut has kept the size of a new file, but not its content.
+func TestUnwrittenSettings(t *testing.T) {
+	forEachDataDir(t, func(t *testing.T, d *dataDir, n *node) {
+		names, c := []string{"meta.inf", "meta.sum", "o.dat", "torn"}, n.connect()
+		if d.isEncrypted {
+			names = append(names, "meta.key")
+		}
+		var subscriptionDirs []string
+		for _, name := range names {
+			c.Subscribe("queue "+name, "/queue/"+name)
+			c.Subscribe(name, "/topic/"+name, "durable", "true")
+			subscriptionDirs = append(subscriptionDirs, n.findSubscriptionDir(name))
+		}
+		c.SendWithReceipt("DISCONNECT")
+		n.Stop()
+		d.forgetCleanStop()
+		for i, name := range names {
+			dir := subscriptionDirs[i]
+			d.must(os.Remove(filepath.Join(dir, "natstomp-first-position")))
+			if name == "o.dat" {
+				d.zeroFrom(filepath.Join(dir, name), 0)
+				continue
+			}
+			d.must(os.Truncate(filepath.Join(dir, "o.dat"), 0)) // It is synced last.
+			for _, dir := range []string{dir, d.queueDir(name)} {
+				if name == "torn" {
+					d.zeroFrom(filepath.Join(dir, "meta.inf"), 256)
+				} else {
+					d.zeroFrom(filepath.Join(dir, name), 0)
+				}
+			}
+		}
+		n = startNode(t, d.use)
+		for _, name := range names {
+			for _, destination := range []string{"/queue/" + name, "/topic/" + name} {
+				c := n.connect()
+				c.Subscribe(name, destination, "durable", "true")
+				n.send(destination, name)
+				c.ExpectMessage(name)
+				c.SendWithReceipt("DISCONNECT")
+			}
+		}
+		n.Stop()
+		d.expectHealthy()
+	})
+}
+
+// zeroFrom overwrites a file with zeros, from offset to its end.
+func (d *dataDir) zeroFrom(path string, offset int64) {
+	d.t.Helper()
+	info, err := os.Stat(path)
+	d.must(err)
+	d.must(os.Truncate(path, offset), os.Truncate(path, info.Size()))
+}
+
 // TestInterruptedDeletion builds the states that a crash can leave while NATS deletes a stream or a consumer.
 func TestInterruptedDeletion(t *testing.T) {
 	forEachDataDir(t, func(t *testing.T, d *dataDir, n *node) {
@@ -283,7 +338,7 @@ func TestDamagedSubscription(t *testing.T) {
 			"expiring meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
 			"kept meta.inf empty", "kept meta.inf cut", "kept meta.inf remove", "kept meta.sum remove", "kept meta.key remove",
 			"again meta.inf remove", "expiring meta.inf empty", "expiring meta.sum remove", "stream meta.inf empty",
-			"used meta.inf remove",
+			"used meta.inf remove", "kept meta.inf zero", "kept meta.key zero", "stream meta.inf zero", "stream meta.key zero",
 		} {
 			words := strings.Fields(change)
 			if change == "crash" {
@@ -297,6 +352,7 @@ func TestDamagedSubscription(t *testing.T) {
 			d.must(err, os.Remove(path))
 			content, isKept := map[string][]byte{
 				"empty": nil, "cut": original[:len(original)/2], "change": append(bytes.ReplaceAll(original, []byte("kept"), []byte("kelp")), ' '),
+				"zero": make([]byte, len(original)),
 			}[words[2]]
 			if isKept {
 				d.must(os.WriteFile(path, content, 0o600))

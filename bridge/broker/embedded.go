@@ -55,6 +55,12 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err := b.openStoreDir(o.Cluster.Enabled()); err != nil {
 		return nil, err
 	}
+	hasCrashed := !nodestore.HasFileList(dir)
+	if hasCrashed {
+		if err := nodestore.EmptyUnwrittenFiles(dir); err != nil {
+			return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
+		}
+	}
 	if err := b.checkEncryptionKey(opts); err != nil {
 		return nil, err
 	}
@@ -77,7 +83,6 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err := b.inspectStore(b.encryption(opts)); err != nil {
 		return nil, err
 	}
-	hasCrashed := !nodestore.HasFileList(dir)
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}

@@ -2,6 +2,7 @@ package nodestore
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,6 +45,28 @@ func PrepareAfterCrash(dir string) (endKnownSinceByStream map[string]time.Time, 
 	return endKnownSinceByStream, nil
 }
 
+// EmptyUnwrittenFiles truncates the settings and positions in the data directory dir that consist of zeros. A power cut
+// can keep the size of a new file without its content. The other checks then treat it like one that has lost both.
+func EmptyUnwrittenFiles(dir string) (err error) {
+	for _, streamDir := range allStreamDirs(dir) {
+		for _, owner := range append(subdirs(filepath.Join(streamDir, "obs")), streamDir) {
+			for _, name := range []string{"meta.key", "meta.inf", "meta.sum", "o.dat"} {
+				path := filepath.Join(owner, name)
+				content, _ := os.ReadFile(path) // NATS reports an unreadable file.
+				if len(content) > 0 && len(bytes.TrimLeft(content, "\x00")) == 0 {
+					err = errors.Join(err, os.Truncate(path, 0))
+				}
+			}
+		}
+	}
+	return err
+}
+
+// hasUnwrittenSector reports whether encrypted data has a run of zeros that is too long to be chance.
+func hasUnwrittenSector(encrypted []byte) bool {
+	return bytes.Contains(encrypted, make([]byte, checksumBytes))
+}
+
 // endsWithMessage reports whether the server will find a message in the last of the given blocks. For an encrypted
 // block, it checks that there are no unwritten sectors, and that the size is not that of mere tombstones. The size does
 // not matter for a stream's only block, because no older message can be mistaken for the last.
@@ -52,7 +75,7 @@ func endsWithMessage(streamDir string, numbers []int) bool {
 	number := numbers[len(numbers)-1]
 	block, _ := os.ReadFile(blockPath(streamDir, number)) // FindDamage reports an unreadable file.
 	if exists(filepath.Join(streamDir, "meta.key")) {
-		return (len(numbers) == 1 || len(block)%tombstoneBytes != 0) && !bytes.Contains(block, make([]byte, checksumBytes))
+		return (len(numbers) == 1 || len(block)%tombstoneBytes != 0) && !hasUnwrittenSector(block)
 	}
 	for part := range blockParts(block, newBlockChecksum(streamDir, number)) {
 		if !part.isValid || part.seq&fsync.TombstoneFlag == 0 {

@@ -91,10 +91,14 @@ func blockKeyPath(storeDir string, number int) string {
 	return strings.TrimSuffix(blockPath(storeDir, number), ".blk") + ".key"
 }
 
-// hasEncryptedDescription reports whether a stream or consumer has a key file, and a description that is long enough to
-// be encrypted.
+// hasEncryptedDescription reports whether a stream or consumer has a key file, and a description that looks encrypted
+// and complete.
 func hasEncryptedDescription(dir string) bool {
-	return fileSize(filepath.Join(dir, "meta.key")) >= aesKeyFileSize && fileSize(filepath.Join(dir, "meta.inf")) >= chacha20poly1305.NonceSizeX
+	if fileSize(filepath.Join(dir, "meta.key")) < aesKeyFileSize {
+		return false
+	}
+	description, _ := os.ReadFile(filepath.Join(dir, "meta.inf")) // A missing file is too short.
+	return len(description) >= chacha20poly1305.NonceSizeX && !hasUnwrittenSector(description)
 }
 
 // CheckEncryptedConsumers returns an error if an encrypted consumer in the data directory dir has a file that is
@@ -105,7 +109,7 @@ func CheckEncryptedConsumers(dir string) error {
 			stateSize := fileSize(filepath.Join(path, "o.dat"))
 			isCut := !hasEncryptedDescription(path) || stateSize > 0 && stateSize < chacha20poly1305.NonceSizeX
 			if isCut && exists(filepath.Join(path, "meta.key")) && exists(filepath.Join(path, "meta.inf")) {
-				return fmt.Errorf("the directory %s has a file that is too short; put the original files back, "+
+				return fmt.Errorf("the directory %s has a file that is incomplete; put the original files back, "+
 					"or remove the directory, which loses the backlog if it belongs to a durable subscription", path)
 			}
 		}

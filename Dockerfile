@@ -2,7 +2,7 @@
 #
 #   docker build -t natstomp .
 #   docker run -p 127.0.0.1:61613:61613 -p 127.0.0.1:4223:4223 -p 127.0.0.1:8161:8161 -v natstomp:/data natstomp
-FROM golang:1.26.12 AS build
+FROM golang:1.27.5 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

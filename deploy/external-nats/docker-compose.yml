@@ -19,7 +19,7 @@ x-token: &token ${NATSTOMP_NATS_TOKEN:-insecure-example-token}
 
 services:
   nats-1: &nats
-    image: nats:2.15.3-alpine
+    image: nats:2.15.4-alpine
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-1", "--auth", *token]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -141,7 +141,7 @@ func (b *Broker) checkSharedStore(ctx context.Context, timeout time.Duration) er
 		return struct{}{}, lastErr
 	}, backoff.WithBackOff(backoff.NewConstantBackOff(probeRetryDelay)), backoff.WithMaxElapsedTime(0))
 	if err == nil || errors.Is(err, ErrNotReady) {
-		return err
+		return backoff.LastError(err)
 	}
 	return fmt.Errorf("%w: test write to JetStream failed: %s", ErrStoreUnavailable, lastErr.Error())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -19,7 +20,8 @@ import (
 // subscription thus stops its own topics at about 90% of the limit, a second one at 90% of the rest, and so on.
 //
 // Measuring the subscriptions takes a round of the trimmer. A SEND starts one when half of the stream's reserve is
-// used, and again each time that the free room has halved.
+// used, and again each time that the free room has halved. Rejected SENDs start rounds too, but those spend at most a
+// tenth of the time on measuring.
 
 const (
 	// StoreMaxBytes is the name of the limit on the messages of durable subscriptions, for stream.FullError.
@@ -34,6 +36,7 @@ const (
 type roomReview struct {
 	freeBytes int64
 	holders   []holder
+	expiresAt time.Time // until then, rounds measure the holders again only if freeBytes has halved
 }
 
 // freeBytes returns the room below a stream's size limit. Without a limit, it is more than any stream has.
@@ -73,8 +76,11 @@ func (m *Manager) Admit(st *stream.Stream, messages []*nats.Msg, byteCount int) 
 	err := st.PublishWindow.AdmitLeaving(len(messages), byteCount, max(t.reviewThreshold(), t.reserveOf(messages)))
 	for maxActivity := busy; errors.Is(err, stream.ErrQueueFull) && maxActivity <= pinned; maxActivity++ {
 		// If this fails, the stream stays full. The periodic rounds log such errors.
-		_ = m.cfg.Streams.Retry(func(ctx context.Context) error { return t.makeRoom(ctx, maxActivity, int64(byteCount)) })
+		roomErr := m.cfg.Streams.Retry(func(ctx context.Context) error { return t.makeRoom(ctx, maxActivity, int64(byteCount)) })
 		err = st.PublishWindow.AdmitLeaving(len(messages), byteCount, t.reserveOf(messages))
+		if errors.Is(roomErr, stream.ErrTimeout) { // The SEND has used up its time.
+			break
+		}
 	}
 	return err
 }
@@ -106,18 +112,32 @@ func (t *trimmer) reserveOf(messages []*nats.Msg) int64 {
 	return 0
 }
 
-// reviewRoom records the result of a round of makeRoom.
+// reviewRoom records the result of a round of makeRoom. If the holders cannot be measured, the previous ones stay.
 func (r *trimRound) reviewRoom() error {
 	if err := r.refreshInfo(); err != nil {
 		return err
 	}
-	review := &roomReview{freeBytes: freeBytes(r.info)}
-	if review.freeBytes < reserveBytes(r.info)+r.wantedBytes {
-		var err error
-		if review.holders, err = r.findHolders(); err != nil {
-			return err
-		}
+	review, start := &roomReview{freeBytes: freeBytes(r.info)}, time.Now()
+	if review.freeBytes >= reserveBytes(r.info)+r.wantedBytes {
+		r.review.Store(review)
+		return nil
 	}
+	if previous := r.review.Load(); previous != nil {
+		if start.Before(previous.expiresAt) && review.freeBytes >= min(previous.freeBytes, previous.freeBytes/2) {
+			return nil
+		}
+		review.holders = previous.holders
+	}
+	// The requests can outlast an attempt of the round. Each of these attempts continues with r.probes.
+	_ = r.cfg.Streams.Retry(func(ctx context.Context) error { // The periodic rounds log such errors.
+		r.ctx = ctx
+		holders, err := r.findHolders()
+		if err == nil {
+			review.holders = holders
+		}
+		return err
+	})
+	review.expiresAt = time.Now().Add(10 * time.Since(start))
 	r.review.Store(review)
 	return nil
 }

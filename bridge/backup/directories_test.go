@@ -160,11 +160,16 @@ func (n *node) findSubscriptionDir(id string) (dir string) {
 func TestInterruptedCreation(t *testing.T) {
 	forEachDataDir(t, func(t *testing.T, d *dataDir, n *node) {
 		filesByDir, c := map[string][]string{}, n.connect()
-		for i, files := range [][]string{nil, {"msgs"}, {"msgs", "obs", "meta.key"}, {"msgs", "obs", "meta.key", "meta.inf.tmp"}} {
+		for i, files := range [][]string{
+			nil, {"msgs"}, {"msgs", "obs", "meta.key"}, {"msgs", "obs", "meta.key", "meta.inf.tmp"},
+			{"msgs", "obs", "meta.inf.new", "meta.sum"}, {"msgs", "obs", "meta.key", "meta.inf.new", "meta.sum"},
+		} {
 			c.Subscribe(fmt.Sprint(i), fmt.Sprint("/queue/", i))
 			filesByDir[d.queueDir(fmt.Sprint(i))] = files
 		}
-		for i, files := range [][]string{nil, {"meta.key"}, {"meta.key", "meta.inf.tmp"}, {"meta.key", "meta.inf"}} {
+		for i, files := range [][]string{
+			nil, {"meta.key"}, {"meta.key", "meta.inf.tmp"}, {"meta.key", "meta.inf"}, {"meta.key", "meta.inf.new", "meta.sum"},
+		} {
 			filesByDir[n.subscriptionDir(fmt.Sprint(i))] = files
 		}
 		c.Subscribe("a", "/queue/unsynced")
@@ -176,6 +181,7 @@ func TestInterruptedCreation(t *testing.T) {
 		dirs := []string{d.queueDir("unsynced"), unsyncedDir}
 		for dir, files := range filesByDir {
 			d.must(os.WriteFile(filepath.Join(dir, "meta.inf.tmp"), []byte("{"), 0o600))
+			d.must(os.Link(filepath.Join(dir, "meta.inf"), filepath.Join(dir, "meta.inf.new")))
 			d.keepOnly(dir, files...)
 			dirs = append(dirs, dir)
 		}

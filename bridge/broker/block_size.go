@@ -45,8 +45,8 @@ type blockSizer struct {
 // forceSmallBlocks is set with the linker flag -X by the fault tests, which have few queues.
 var forceSmallBlocks string
 
-// startBlockUpkeep manages the block sizes of a verified server, and repairs its subject indexes, until stop is called.
-func (b *Broker) startBlockUpkeep(memoryLimit int64) (stop func()) {
+// startBlockSizing manages the block sizes of a verified server until stop is called.
+func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
 	if runtimeLimit := debug.SetMemoryLimit(-1); memoryLimit == 0 && runtimeLimit < math.MaxInt64 { // -1 only reads it.
 		memoryLimit = runtimeLimit
 	}
@@ -58,7 +58,6 @@ func (b *Broker) startBlockUpkeep(memoryLimit int64) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	if b.hasVerifiedServer() {
 		wg.Go(func() { sizer.run(ctx, b.srv, b.log) })
-		wg.Go(func() { repairSubjectIndexes(ctx, b.srv, b.log) })
 	}
 	return func() { cancel(); wg.Wait() }
 }

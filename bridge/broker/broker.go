@@ -84,7 +84,7 @@ type Broker struct {
 	log             *slog.Logger
 	srv             *server.Server
 	serverVersion   string
-	stopBlockUpkeep func() // set together with srv
+	stopBlockSizing func() // set together with srv
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
 	simulatedAddr   net.Addr             // replaces that port in tests; see package network
@@ -431,7 +431,7 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 		defer close(stopped)
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
-		b.stopBlockUpkeep()
+		b.stopBlockSizing()
 		if b.IsCluster() {
 			b.cluster.lameDuckWG.Wait()
 			b.cluster.hold.wg.Wait()

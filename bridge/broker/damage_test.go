@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -116,5 +117,36 @@ func TestInterruptedStreamUpdate(t *testing.T) {
 				t.Errorf("got %d messages, want 1", got)
 			}
 		})
+	}
+}
+
+// TestStagedStreamUpdate starts a store that crashed after the checksum of an update was written, and before the staged
+// settings were in place. A power cut can also lose their content, which undoes the update.
+func TestStagedStreamUpdate(t *testing.T) {
+	t.Parallel()
+	for _, serverConfig := range []string{"jetstream: {}", "jetstream: {key: secret}"} {
+		for want, isStagedFileLost := range map[string]bool{"new": false, "old": true} {
+			t.Run(serverConfig+" "+want, bubble.Wrap(func(t *testing.T) {
+				cfg, ctx := testConfig(t), t.Context()
+				cfg.Embedded.ConfigFile = rig.WriteFile(t, "nats.conf", serverConfig)
+				b, path := startBroker(t, cfg), filepath.Join(streamDir(cfg, "S"), "meta.inf")
+				_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, Description: "old"})
+				must(t, err, publish(b, "s", nil), os.Link(path, path+".old"))
+				_, err = b.JS.UpdateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, Description: "new"})
+				stopBroker(t, b, nil)
+				must(t, err, os.Rename(path, path+".new"), os.Rename(path+".old", path))
+				if isStagedFileLost {
+					must(t, os.Truncate(path+".new", 0))
+				}
+
+				b = startBroker(t, cfg)
+				defer stopBroker(t, b, nil)
+				s, err := b.JS.Stream(ctx, "S")
+				must(t, err)
+				if info := s.CachedInfo(); info.Config.Description != want || info.State.Msgs != 1 {
+					t.Errorf("got the %s settings and %d messages, want the %s ones and 1", info.Config.Description, info.State.Msgs, want)
+				}
+			}))
+		}
 	}
 }

@@ -20,9 +20,6 @@ type deletionRecorder struct {
 
 // DeleteStream implements jetstream.JetStream.
 func (r deletionRecorder) DeleteStream(ctx context.Context, name string) error {
-	if err := nodestore.FinishDeletion(r.storeDir, name); err != nil {
-		return err
-	}
 	_ = nodestore.RecordDeletion(r.storeDir, name, "", nodestore.Requested, 0)
 	return r.JetStream.DeleteStream(ctx, name)
 }

@@ -86,8 +86,8 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}
-	if err == nil && b.hasKnownMinorVersion() {
-		err = repairBlocks(dir, b.encryption(opts), hasCrashed)
+	if err == nil && hasCrashed && b.hasKnownMinorVersion() {
+		err = nodestore.RemoveFalseTombstones(dir, b.encryption(opts))
 	}
 	switch {
 	case err != nil:
@@ -102,17 +102,6 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 		err = nodestore.PrepareForServer(dir, b.serverVersion, verifiedServerVersions, b.log)
 	}
 	return opts, err
-}
-
-// repairBlocks removes the blocks and records that the server would misread.
-func repairBlocks(dir string, e nodestore.Encryption, hasCrashed bool) (err error) {
-	if e.IsEnabled {
-		err = nodestore.RemoveKeylessBlocks(dir)
-	}
-	if err == nil && hasCrashed {
-		err = nodestore.RemoveFalseTombstones(dir, e)
-	}
-	return err
 }
 
 // openStoreDir creates and locks the store directory. It leaves a directory that it cannot read untouched.
@@ -162,7 +151,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
-	b.stopBlockUpkeep = b.startBlockUpkeep(o.MemoryLimit)
+	b.stopBlockSizing = b.startBlockSizing(o.MemoryLimit)
 	if err := checkPortLogins(opts, o); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}

@@ -9,7 +9,7 @@ import (
 
 // nats-server 2.15.3 has a fast path for a purge of all subjects up to a sequence. If that empties the stream's last
 // block, the next such purge deletes later messages too (see TestPurgeDeletesLaterMessages in test/natsserver). A purge
-// with any other filter is safe, but reads the whole stream.
+// with any other filter is safe, but reads the whole stream. An external server can have that version.
 
 // minFastPurgeRestBytes is how much a purge must leave to take the fast path. It is several times the size of a block.
 const minFastPurgeRestBytes = 32 << 20

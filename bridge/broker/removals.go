@@ -15,8 +15,8 @@ import (
 )
 
 // nats-server does not record every removal of a message in its blocks, so a crash can bring the message back (see
-// TestDeletedMessageReturns in test/natsserver). A replica is safe, because its Raft snapshot lists the removed
-// messages. A single node saves the same list when an operator has removed messages, and applies it at each start.
+// TestRemovalsSurviveCrashes). A replica is safe, because its Raft snapshot lists the removed messages. A single node
+// saves the same list when an operator has removed messages, and applies it at each start.
 
 // SaveRemovals makes sure that no crash brings back the messages that are gone from a stream. It has an effect only on
 // a single node. It only logs an error, because removals must work on a full disk.

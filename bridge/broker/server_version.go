@@ -16,7 +16,7 @@ import (
 
 // verifiedServerVersions are the versions of nats-server whose files and internals natstomp has been tested with. A
 // host application's go.mod can select another one. See docs/nats-server.md before you add a version.
-var verifiedServerVersions = []string{"2.15.3", "2.15.4"}
+var verifiedServerVersions = []string{"2.15.4"}
 
 func (b *Broker) hasVerifiedServer() bool {
 	return slices.Contains(verifiedServerVersions, b.serverVersion)

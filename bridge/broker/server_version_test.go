@@ -32,7 +32,7 @@ func TestServerVersionIsVerified(t *testing.T) {
 
 func TestClusterNodeChecksServerVersion(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[string]string{"2.15.3": "start", "2.15.4": "start", "2.15.99": "warn", "2.99.0": "refuse", "2.150.3": "refuse"} {
+	for version, want := range map[string]string{"2.15.4": "start", "2.15.99": "warn", "2.99.0": "refuse", "2.150.3": "refuse"} {
 		cfg, routes := config.DefaultNATS(), testnet.FreeAddresses(t, 3)
 		cfg.Embedded.StoreDir, cfg.Embedded.Listen = filepath.Join(natstest.StoreDir(t), "data"), "off"
 		var log bytes.Buffer
@@ -83,7 +83,6 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 		version, durability         string
 		wantWarning, wantSyncAlways bool
 	}{
-		{"2.15.3", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
 		{"2.15.4", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
 		{"2.15.399", config.DurabilityFsync, true, true},
 		{"3.0.0", config.DurabilityOS, true, true},

@@ -45,7 +45,6 @@ type trimRound struct {
 	isUrgent        bool                             // a SEND is waiting for the round
 	wantedBytes     int64                            // the size of that SEND
 	checksReplicas  bool                             // sweepReplicas is due
-	hasNoVanished   map[string]bool                  // the consumers that ackVanished has handled
 	hasRaisedFloors bool                             // raiseIdleFloors has run
 }
 
@@ -166,7 +165,6 @@ func (t *trimmer) startRound(ctx context.Context, isUrgent bool) (*trimRound, er
 	r := &trimRound{
 		trimmer: t, ctx: ctx, state: info.State, info: info, lastSeq: info.State.LastSeq,
 		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas, isUrgent: isUrgent,
-		hasNoVanished: make(map[string]bool),
 	}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = trimHistory{streamCreatedAt: info.Created}
@@ -279,7 +277,7 @@ func (r *trimRound) sweepReplicas() error {
 		p, err := r.probe(backlogPosition{filter, 0})
 		if err == nil && p.count > 0 && p.firstSeq <= sc.floor {
 			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
-			_, err = r.purgeUpTo(ctx, filter, sc.floor)
+			_, err = r.cfg.Broker.PurgeSubjectBefore(ctx, r.stream.name, filter, sc.floor+1)
 			cancel()
 		}
 		if err != nil {
@@ -337,7 +335,7 @@ func (r *trimRound) purge(filter string, seq uint64) (count uint64, _ error) {
 	case err == nil && first.Sequence > seq:
 		seq = first.Sequence - 1
 	case err == nil:
-		count, err = r.purgeUpTo(ctx, filter, seq)
+		count, err = r.cfg.Broker.PurgeSubjectBefore(ctx, r.stream.name, filter, seq+1)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("purging subject %s: %w", filter, err)

@@ -25,7 +25,7 @@ func TestInterruptedUpdateHidesStream(t *testing.T) {
 	n.stop()
 	n.start()
 	_, err := n.js.Stream(t.Context(), "S")
-	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.PrepareForServer need not replace wrong checksums")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.PrepareForServer replaces wrong checksums only in older data")
 }
 
 // TestFailedUpdateIsApplied updates a stream while meta.inf cannot be written, as on a full disk.
@@ -36,8 +36,7 @@ func TestFailedUpdateIsApplied(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, server.Options{})
 	s := n.createStream(jetstream.StreamConfig{Name: "S"})
-	check(t, os.Mkdir(n.streamFile("meta.inf.tmp"), 0o700))
-	check(t, os.Mkdir(n.streamFile("meta.inf.new.tmp"), 0o700)) // 2.15.4 uses this name.
+	check(t, os.Mkdir(n.streamFile("meta.inf.new.tmp"), 0o700))
 	if _, err := n.js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "S", MaxMsgs: 7}); err == nil {
 		t.Fatal("the update succeeded; block the temporary file that this version uses")
 	}
@@ -59,7 +58,7 @@ func TestRecreatedStreamInheritsMessages(t *testing.T) {
 	check(t, os.MkdirAll(n.streamFile("../.S/msgs"), 0o700))
 	check(t, n.js.DeleteStream(t.Context(), "S"))
 	s := n.createStream(jetstream.StreamConfig{Name: "S"})
-	expectDefect(t, s.CachedInfo().State.Msgs > 0, notFixed, "nodestore.FinishDeletion, and the purge after a failed restore, can be removed")
+	expectDefect(t, s.CachedInfo().State.Msgs > 0, "2.15.4", "the purge after a failed restore must stay for older external servers")
 }
 
 // TestKeyChangeHidesUnusedStream creates an encrypted stream, and restarts the server with a new key and prev_key.
@@ -158,7 +157,7 @@ func TestBlockWithoutKeyHidesStream(t *testing.T) {
 	check(t, os.WriteFile(n.streamFile("msgs/2.blk"), nil, 0o600))
 	n.start()
 	_, err := n.js.Stream(t.Context(), "S")
-	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "nodestore.RemoveKeylessBlocks can be removed")
+	expectDefect(t, is(t, err, jetstream.ErrStreamNotFound), "2.15.4", "no workaround is needed")
 }
 
 // TestCompactionDeletesLastMessage deletes all messages but the last, so that their tombstones fill a block. It waits
@@ -181,5 +180,5 @@ func TestCompactionDeletesLastMessage(t *testing.T) {
 	})
 	n.crash()
 	n.start()
-	expectDefect(t, n.state().Msgs == 0, "2.15.4", "nodestore.RemoveFalseTombstones can be removed once no data of an older version is read")
+	expectDefect(t, n.state().Msgs == 0, "2.15.4", "nodestore.RemoveFalseTombstones must stay for older data")
 }

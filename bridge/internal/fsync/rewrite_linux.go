@@ -30,9 +30,9 @@ import (
 // any of its messages counts as synced, so its next compaction is synchronous whenever it comes.
 //
 // A compaction uses up a spare, and the next sync provides another. That is soon enough, because JetStream compacts a
-// block of up to 2 MiB at most once a minute. For a larger block, the directory gets the attribute at the next sync, or
-// when inotify reports that the block is full. To escape the guard, a block would have to grow by megabytes and be
-// compacted twice before either of those.
+// block of up to 2 MiB at most once a minute while it holds messages. For a larger block, the directory gets the
+// attribute at the next sync, or when inotify reports that the block is full. To escape the guard, a block would have
+// to grow by megabytes and be compacted twice before either of those.
 
 const (
 	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.

@@ -18,7 +18,7 @@ func guardSettings(dir string) error {
 		return err
 	}
 	// JetStream may be writing this file already, and it reuses one that a crash has left behind.
-	if err := protectTempFile(filepath.Join(dir, "meta.inf.tmp"), 0); !errors.Is(err, fs.ErrNotExist) {
+	if err := protectTempFile(filepath.Join(dir, "meta.inf.new.tmp"), 0); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -13,7 +13,7 @@ func TestChangedSettingsHaveSyncAttribute(t *testing.T) {
 	for _, hasSyncer := range []bool{true, false} {
 		js, dir := startServer(t)
 		c, streamDir := createQueue(t, js, "Q"), filepath.Join(dir, globalAccountStreamsDir, "Q")
-		must(t, os.WriteFile(filepath.Join(streamDir, "meta.inf.tmp"), nil, 0o600)) // A crash has left this file.
+		must(t, os.WriteFile(filepath.Join(streamDir, "meta.inf.new.tmp"), nil, 0o600)) // A crash has left this file.
 		if hasSyncer {
 			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js))
 			must(t, s.waitForSync("Q"))

@@ -5,9 +5,7 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -115,20 +113,4 @@ func CheckEncryptedConsumers(dir string) error {
 		}
 	}
 	return nil
-}
-
-// RemoveKeylessBlocks removes the empty blocks without a key file from the data directory dir, which must be encrypted.
-// nats-server creates a block before its key. After a crash between the two, version 2.15.3 takes the block for plain
-// text, fails to convert it, and ignores its stream. See TestBlockWithoutKeyHidesStream in test/natsserver.
-func RemoveKeylessBlocks(dir string) (err error) {
-	for _, storeDir := range allStreamDirs(dir) {
-		for _, number := range blockNumbers(storeDir) {
-			path := blockPath(storeDir, number)
-			_, keyErr := os.Stat(blockKeyPath(storeDir, number))
-			if info, statErr := os.Stat(path); statErr == nil && info.Size() == 0 && errors.Is(keyErr, fs.ErrNotExist) {
-				err = errors.Join(err, os.Remove(path))
-			}
-		}
-	}
-	return err
 }

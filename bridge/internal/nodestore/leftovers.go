@@ -51,15 +51,6 @@ func RecordDeletion(dir, stream, consumer string, d Deletion, delay time.Duratio
 	return errors.Join(fsync.DisableSyncWrites(path), fsync.SyncDir(streamPath(dir, stream)))
 }
 
-// FinishDeletion removes the files of an earlier, deleted stream of that name, which the server removes in the
-// background. While they exist, the server keeps the messages of a stream that it deletes, for the next one.
-func FinishDeletion(dir, stream string) error {
-	if stream == "" || strings.ContainsAny(stream, `./\`) {
-		return nil // No stream has this name, and the path would be that of another directory.
-	}
-	return os.RemoveAll(streamPath(dir, "."+stream))
-}
-
 func formatValidFrom(delay time.Duration) []byte {
 	return strconv.AppendInt(nil, time.Now().Add(delay).UnixMilli(), 10)
 }

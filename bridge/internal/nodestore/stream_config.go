@@ -22,12 +22,13 @@ func lastServerVersion(dir string) string {
 // PrepareForServer records that a version of the NATS server is about to start in the data directory dir. On a single
 // node, which has no Raft log, it first repairs the checksums for which the server would ignore a stream or consumer.
 //
-// Version 2.15.3 can leave an outdated checksum (TestInterruptedUpdateHidesStream in test/natsserver). Version 2.15.4
-// needs the checksum to complete an interrupted update, but a power cut can still leave it empty.
+// Version 2.15.3 can leave an outdated checksum (TestInterruptedUpdateHidesStream in test/natsserver). Later versions
+// stage an update, and complete it if the checksum is that of the staged file. A power cut can leave either one empty.
 func PrepareForServer(dir, version string, verifiedVersions []string, log *slog.Logger) (err error) {
 	previous := lastServerVersion(dir)
-	if slices.Contains(verifiedVersions, previous) && !exists(filepath.Join(dir, nameFile)) {
-		err = repairConfigChecksums(dir, previous == "2.15.3", log)
+	mayBeOutdated := previous == "2.15.3"
+	if (mayBeOutdated || slices.Contains(verifiedVersions, previous)) && !exists(filepath.Join(dir, nameFile)) {
+		err = repairConfigChecksums(dir, mayBeOutdated, log)
 	}
 	if err == nil && previous != version {
 		err = fsync.WriteFile(filepath.Join(dir, serverVersionFile), []byte(version))
@@ -50,11 +51,13 @@ func repairConfigChecksums(dir string, mayReplace bool, log *slog.Logger) (err e
 }
 
 func repairConfigChecksum(dir, name string, mayReplace bool, log *slog.Logger) error {
-	config, _ := os.ReadFile(filepath.Join(dir, "meta.inf")) // NATS reports an unreadable file.
-	h := newChecksum(name)
-	h.Write(config)
-	path, checksum := filepath.Join(dir, "meta.sum"), hex.EncodeToString(h.Sum(nil))
-	if saved, _ := os.ReadFile(path); string(saved) == checksum || len(saved) > 0 && !mayReplace {
+	path, stagedPath := filepath.Join(dir, "meta.sum"), filepath.Join(dir, "meta.inf.new")
+	saved, _ := os.ReadFile(path) // A missing file is empty.
+	checksum := configChecksum(filepath.Join(dir, "meta.inf"), name)
+	if exists(stagedPath) {
+		mayReplace = string(saved) != configChecksum(stagedPath, name)
+	}
+	if string(saved) == checksum || len(saved) > 0 && !mayReplace {
 		return nil
 	}
 	var description struct{ Name string }
@@ -64,4 +67,11 @@ func repairConfigChecksum(dir, name string, mayReplace bool, log *slog.Logger) e
 	}
 	log.Warn("repairing the checksum of a configuration; its last change was probably interrupted", "name", name)
 	return fsync.WriteFile(path, []byte(checksum))
+}
+
+func configChecksum(path, name string) string {
+	config, _ := os.ReadFile(path) // NATS reports an unreadable file.
+	h := newChecksum(name)
+	h.Write(config)
+	return hex.EncodeToString(h.Sum(nil))
 }

@@ -25,7 +25,7 @@ func TestRepairDependsOnLastVersion(t *testing.T) {
 			}
 		}
 		previous := lastServerVersion(dir)
-		if err := PrepareForServer(dir, step.version, []string{"2.15.3", "2.15.4"}, slog.New(slog.DiscardHandler)); err != nil {
+		if err := PrepareForServer(dir, step.version, []string{"2.15.4"}, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
 		for _, owner := range owners {

@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// RemoveFalseTombstones works around a defect of nats-server 2.15.3. When the server drops a block that holds only
+// RemoveFalseTombstones repairs data that nats-server 2.15.3 has written. When that version drops a block of mere
 // tombstones, it writes a tombstone for the last message of the stream, even if that message is still stored. The
 // recovery from a crash would delete the message. See TestCompactionDeletesLastMessage in test/natsserver.
 //

@@ -42,10 +42,9 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 
-# Choose versions that conda-forge has; see prebuilt-linters.
-GOLANGCI_VERSION   := 2.12.2
+GOLANGCI_VERSION   := 2.16.0
 ACTIONLINT_VERSION := 1.7.12
-BIOME_VERSION      := 2.4.10
+BIOME_VERSION      := 2.6.13
 
 GO         ?= go
 GOLANGCI   ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
@@ -98,7 +97,7 @@ packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xar
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
-.PHONY: all lint fmt prebuilt-linters binary test end-to-end interop faults matrix race-under-load upgrade-check \
+.PHONY: all lint fmt binary test end-to-end interop faults matrix race-under-load upgrade-check \
 	rolling-upgrade helm-test deploy-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
 
 all: lint test
@@ -111,11 +110,6 @@ lint:
 fmt:
 	$(GOLANGCI) fmt ./...
 	$(BIOME) check --write --linter-enabled=false
-
-# .ci/run installs these builds if it can, because compiling the linters takes two minutes.
-prebuilt-linters:
-	micromamba create --quiet --yes --prefix '$(CURDIR)/.build/linters' --channel conda-forge \
-		golangci-lint=$(GOLANGCI_VERSION) actionlint=$(ACTIONLINT_VERSION) biome=$(BIOME_VERSION)
 
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp
@@ -187,7 +181,7 @@ powercut: binary
 	$(LONGTEST) -v -run '^TestFaults(Grow)?$$|^TestPowerCut|^TestFrozenDisk' ./test/cluster -disks
 
 MKDOCS_MATERIAL_VERSION := 9.7.6
-MERMAID_VERSION         := 11.17.2
+MERMAID_VERSION         := 12.4.0
 MKDOCS ?= $(if $(shell command -v micromamba),.build/mkdocs-$(MKDOCS_MATERIAL_VERSION)/bin/mkdocs,mkdocs)
 
 .PHONY: docs

@@ -42,7 +42,7 @@ jobs:
           go-version-file: go.mod
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: .ci/run ${{ matrix.target }}
       # An archive keeps the names and the times of the files.
       - if: failure()

@@ -59,7 +59,7 @@ func (f *TargetFlags) Resolve(p cli.Process) (Target, error) {
 	if t.TLSConfig, err = f.tls.ClientConfig(t.URL.Hostname()); err != nil {
 		return t, err
 	}
-	t.TLSConfig.InsecureSkipVerify = f.skipTLSVerify
+	t.TLSConfig.InsecureSkipVerify = f.skipTLSVerify //nolint:gosec // The user asked for it with --tls-insecure.
 	return t, nil
 }
 

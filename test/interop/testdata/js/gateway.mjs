@@ -11,7 +11,6 @@ import { createRequire } from "node:module";
 
 const [modules, servers, brokerURL, token] = process.argv.slice(2);
 const require = createRequire(`${modules}/`);
-globalThis.WebSocket ??= require("ws");
 const { headers, wsconnect } = require("@nats-io/nats-core");
 const { jetstream } = require("@nats-io/jetstream");
 const { Kvm } = require("@nats-io/kv");

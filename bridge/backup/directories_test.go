@@ -161,8 +161,12 @@ func TestInterruptedCreation(t *testing.T) {
 	forEachDataDir(t, func(t *testing.T, d *dataDir, n *node) {
 		filesByDir, c := map[string][]string{}, n.connect()
 		for i, files := range [][]string{
-			nil, {"msgs"}, {"msgs", "obs", "meta.key"}, {"msgs", "obs", "meta.key", "meta.inf.tmp"},
-			{"msgs", "obs", "meta.inf.new", "meta.sum"}, {"msgs", "obs", "meta.key", "meta.inf.new", "meta.sum"},
+			nil,
+			{"msgs"},
+			{"msgs", "obs", "meta.key"},
+			{"msgs", "obs", "meta.key", "meta.inf.tmp"},
+			{"msgs", "obs", "meta.inf.new", "meta.sum"},
+			{"msgs", "obs", "meta.key", "meta.inf.new", "meta.sum"},
 		} {
 			c.Subscribe(fmt.Sprint(i), fmt.Sprint("/queue/", i))
 			filesByDir[d.queueDir(fmt.Sprint(i))] = files

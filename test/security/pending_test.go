@@ -234,7 +234,8 @@ func TestPendingLimitUsesAddressFromProxyHeader(t *testing.T) {
 func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connect-timeout", "5m", "--limits-write-stall", "5m")
-	address, headerLines := listenerAddr(t, srv, "ws"), strings.Repeat("X:1\n", 15_000)
+	// net/http refuses a request with more than 500 lines.
+	address, headerLines := listenerAddr(t, srv, "ws"), strings.Repeat("X:"+strings.Repeat("1", 122)+"\n", 480)
 	write := func(s *rawSocket, text string) { _, _ = io.WriteString(s, text) } // If this fails, so does the next check.
 
 	t.Run("unfinished headers", func(t *testing.T) {
@@ -260,10 +261,10 @@ func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
 		attackerAddr := newLoopbackAddr()
 		first := dialRaw(t, attackerAddr, address)
 		first.expectResponse("GET /sockjs", "", "SockJS!\n")
-		for i := range 3 {
+		for i := range 12 {
 			s := dialRaw(t, attackerAddr, address)
 			s.expectResponse(fmt.Sprintf("POST /sockjs/0/s%d/xhr", i), "", "o\n")
-			write(s, fmt.Sprintf("POST /sockjs/0/s%d/xhr_send HTTP/1.1\nHost: h\nConnection: close\nContent-Length: 5\n%s\n[\"C\"]", i, headerLines[:32_000]))
+			write(s, fmt.Sprintf("POST /sockjs/0/s%d/xhr_send HTTP/1.1\nHost: h\nConnection: close\nContent-Length: 5\n%s\n[\"C\"]", i, headerLines))
 			s.expectClosed()
 		}
 		first.expectClosed()

@@ -139,7 +139,7 @@ func (s *topicStream) ensureHeld(ctx context.Context) error {
 	}
 	if !isHeld(&info.Config) && freeBytes(info) < reserveBytes(info) && !s.trimmer.isPaused.Load() {
 		// The full log would reject native publishers at once. If this fails, the next round makes the room.
-		_ = s.trimmer.makeRoom(ctx, waiting, 0)
+		_ = s.trimmer.makeRoom(ctx, time.Now(), waiting, 0)
 	}
 	if err := s.reconfigure(ctx, s.holdIfNeeded); err != nil || isHeld(&info.Config) {
 		return err

@@ -1,7 +1,6 @@
 package storedtopic
 
 import (
-	"context"
 	"errors"
 	"math"
 	"slices"
@@ -36,7 +35,12 @@ const (
 type roomReview struct {
 	freeBytes int64
 	holders   []holder
-	expiresAt time.Time // until then, rounds measure the holders again only if freeBytes has halved
+	expiresAt time.Time
+}
+
+// isCurrent reports whether the holders need not be measured again. The review may be nil.
+func (r *roomReview) isCurrent(freeBytes int64) bool {
+	return r != nil && time.Now().Before(r.expiresAt) && freeBytes >= min(r.freeBytes, r.freeBytes/2)
 }
 
 // freeBytes returns the room below a stream's size limit. Without a limit, it is more than any stream has.
@@ -74,13 +78,16 @@ func (m *Manager) MayBeFull(route router.Route) bool {
 func (m *Manager) Admit(st *stream.Stream, messages []*nats.Msg, byteCount int) error {
 	t := m.ownStream(st.Name).trimmer
 	err := st.PublishWindow.AdmitLeaving(len(messages), byteCount, max(t.reviewThreshold(), t.reserveOf(messages)))
-	for maxActivity := busy; errors.Is(err, stream.ErrQueueFull) && maxActivity <= pinned; maxActivity++ {
+	if !errors.Is(err, stream.ErrQueueFull) {
+		return err
+	}
+	start := time.Now()
+	ctx, cancel := m.cfg.Streams.WithTimeout(m.cfg.Streams.PublishTimeout())
+	defer cancel()
+	for maxActivity := busy; errors.Is(err, stream.ErrQueueFull) && maxActivity <= pinned && ctx.Err() == nil; maxActivity++ {
 		// If this fails, the stream stays full. The periodic rounds log such errors.
-		roomErr := m.cfg.Streams.Retry(func(ctx context.Context) error { return t.makeRoom(ctx, maxActivity, int64(byteCount)) })
+		_ = t.makeRoom(ctx, start, maxActivity, int64(byteCount))
 		err = st.PublishWindow.AdmitLeaving(len(messages), byteCount, t.reserveOf(messages))
-		if errors.Is(roomErr, stream.ErrTimeout) { // The SEND has used up its time.
-			break
-		}
 	}
 	return err
 }
@@ -112,32 +119,21 @@ func (t *trimmer) reserveOf(messages []*nats.Msg) int64 {
 	return 0
 }
 
-// reviewRoom records the result of a round of makeRoom. If the holders cannot be measured, the previous ones stay.
-func (r *trimRound) reviewRoom() error {
+// reviewRoom records the result of a round of makeRoom. After an error, the previous review stays.
+func (r *trimRound) reviewRoom() (err error) {
 	if err := r.refreshInfo(); err != nil {
 		return err
 	}
 	review, start := &roomReview{freeBytes: freeBytes(r.info)}, time.Now()
-	if review.freeBytes >= reserveBytes(r.info)+r.wantedBytes {
-		r.review.Store(review)
-		return nil
-	}
-	if previous := r.review.Load(); previous != nil {
-		if start.Before(previous.expiresAt) && review.freeBytes >= min(previous.freeBytes, previous.freeBytes/2) {
+	if review.freeBytes < reserveBytes(r.info)+r.wantedBytes {
+		if r.review.Load().isCurrent(review.freeBytes) {
 			return nil
 		}
-		review.holders = previous.holders
-	}
-	// The requests can outlast an attempt of the round. Each of these attempts continues with r.probes.
-	_ = r.cfg.Streams.Retry(func(ctx context.Context) error { // The periodic rounds log such errors.
-		r.ctx = ctx
-		holders, err := r.findHolders()
-		if err == nil {
-			review.holders = holders
+		if review.holders, err = r.findHolders(); err != nil {
+			return err
 		}
-		return err
-	})
-	review.expiresAt = time.Now().Add(10 * time.Since(start))
+		review.expiresAt = time.Now().Add(10 * time.Since(start))
+	}
 	r.review.Store(review)
 	return nil
 }

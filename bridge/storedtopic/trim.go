@@ -155,24 +155,33 @@ func (t *trimmer) runRound() (time.Duration, error) {
 	return time.Since(start), nil
 }
 
-// makeRoom deletes messages that were acked before the call, so that wantedBytes fit; see sweep for maxActivity. The
-// calls that wait for a running round share the next one.
-func (t *trimmer) makeRoom(ctx context.Context, maxActivity consumerActivity, wantedBytes int64) error {
-	calledAt := time.Now()
+// makeRoom deletes messages that were acked before ackedBefore, so that wantedBytes fit; see sweep for maxActivity. The
+// calls that wait for a running round share the next one. ctx limits only that wait. If it also ended the round, the
+// caller that has waited longest would get the turn, and no round would finish.
+func (t *trimmer) makeRoom(ctx context.Context, ackedBefore time.Time, maxActivity consumerActivity, wantedBytes int64) error {
 	if err := t.lock(ctx); err != nil {
 		return err
 	}
 	defer t.unlock()
 	made := &t.roomMade[maxActivity]
-	if made.startedAt.After(calledAt) && (made.wantedBytes >= wantedBytes || !t.stream.isLog()) {
+	if made.startedAt.After(ackedBefore) && (made.wantedBytes >= wantedBytes || !t.stream.isLog()) {
 		return nil
 	}
 	start := time.Now()
-	r, err := t.startRound(ctx, true)
-	if r == nil {
-		t.review.Store(nil)
+	roundCtx, cancel := t.cfg.Streams.WithTimeout(broker.ListTimeout)
+	defer cancel()
+	var r *trimRound
+	if err := t.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+		r, err = t.startRound(ctx, true)
+		return err
+	}); err != nil {
 		return err
 	}
+	if r == nil {
+		t.review.Store(nil)
+		return nil
+	}
+	r.ctx = roundCtx
 	r.wantedBytes = wantedBytes
 	if err := r.free(maxActivity); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -40,12 +41,12 @@ type trimRound struct {
 	// later, and needs only later messages.
 	lastSeq         uint64
 	subs            []trimmedSubscription
-	filterCount     int                              // the filters that purge has examined
-	probes          map[backlogPosition]backlogProbe // a cache, because many subscriptions can have the same backlog
-	isUrgent        bool                             // a SEND is waiting for the round
-	wantedBytes     int64                            // the size of that SEND
-	checksReplicas  bool                             // sweepReplicas is due
-	hasRaisedFloors bool                             // raiseIdleFloors has run
+	filterCount     int      // the filters that purge has examined
+	probes          sync.Map // the cache of probe, because many subscriptions can have the same backlog
+	isUrgent        bool     // a SEND is waiting for the round
+	wantedBytes     int64    // the size of that SEND
+	checksReplicas  bool     // sweepReplicas is due
+	hasRaisedFloors bool     // raiseIdleFloors has run
 }
 
 // trim deletes the messages of a periodic round. It disturbs subscriptions with unacked messages only while the stream
@@ -164,7 +165,7 @@ func (t *trimmer) startRound(ctx context.Context, isUrgent bool) (*trimRound, er
 	}
 	r := &trimRound{
 		trimmer: t, ctx: ctx, state: info.State, info: info, lastSeq: info.State.LastSeq,
-		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas, isUrgent: isUrgent,
+		checksReplicas: checksReplicas, isUrgent: isUrgent,
 	}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = trimHistory{streamCreatedAt: info.Created}

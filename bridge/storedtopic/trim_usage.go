@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -24,6 +26,8 @@ const (
 	minSamples = 16
 	// responseOverheadBytes is about how much larger the response to a direct get is than the stored message.
 	responseOverheadBytes = 128
+	// These limit the probes in flight. The size is half of the default max_pending of nats-server.
+	maxProbeCount, maxExternalProbeBytes = 16, 32 << 20
 )
 
 // backlogPosition names the stored messages that match a subject filter and come after a sequence.
@@ -53,24 +57,40 @@ type holder struct {
 	bytes int64
 }
 
-// findHolders returns the holders, largest first.
+// findHolders returns the holders, largest first. Each takes about 20 probes, so it measures several at once.
 func (r *trimRound) findHolders() (holders []holder, _ error) {
 	for i := range r.subs {
-		h := holder{trimmedSubscription: &r.subs[i]}
-		if !h.hasBacklog {
-			continue
+		if r.subs[i].hasBacklog {
+			holders = append(holders, holder{trimmedSubscription: &r.subs[i]})
 		}
-		for _, filter := range h.filters {
-			bytes, err := r.estimateBytes(backlogPosition{filter, h.floor}, 0, r.state.LastSeq)
-			if err != nil {
-				return nil, err
+	}
+	group, ctx := errgroup.WithContext(r.ctx)
+	group.SetLimit(r.maxConcurrentProbes())
+	for i := 0; i < len(holders) && ctx.Err() == nil; i++ {
+		group.Go(func() error {
+			for _, filter := range holders[i].filters {
+				bytes, err := r.estimateBytes(backlogPosition{filter, holders[i].floor}, 0, r.state.LastSeq)
+				if err != nil {
+					return err
+				}
+				holders[i].bytes += bytes
 			}
-			h.bytes += bytes
-		}
-		holders = append(holders, h)
+			return nil
+		})
+	}
+	if err := cmp.Or(group.Wait(), r.ctx.Err()); err != nil {
+		return nil, err
 	}
 	slices.SortStableFunc(holders, func(a, b holder) int { return cmp.Compare(b.bytes, a.bytes) })
 	return holders, nil
+}
+
+// maxConcurrentProbes keeps the responses within the server's buffer for a connection. Each contains a whole message.
+func (r *trimRound) maxConcurrentProbes() int {
+	if !r.cfg.Broker.IsExternal() {
+		return maxProbeCount
+	}
+	return int(min(maxProbeCount, max(maxExternalProbeBytes/max(r.cfg.Broker.ControlConn.MaxPayload(), 1), 1)))
 }
 
 // totalBytes adds up the result of findHolders. Of those that overlap, only the largest counts.
@@ -143,9 +163,11 @@ func (r *trimRound) estimateBytes(start backlogPosition, low, high uint64) (int6
 // probe counts the messages after a position, and reads the first. Only a direct get reports that count without a
 // consumer. Any replica may respond, which is good enough for an estimate.
 func (r *trimRound) probe(at backlogPosition) (backlogProbe, error) {
-	if p, ok := r.probes[at]; ok {
-		return p, nil
-	}
+	result, _ := r.probes.LoadOrStore(at, sync.OnceValues(func() (backlogProbe, error) { return r.requestProbe(at) }))
+	return result.(func() (backlogProbe, error))()
+}
+
+func (r *trimRound) requestProbe(at backlogPosition) (backlogProbe, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
 	defer cancel()
 	nc := r.cfg.Broker.ControlConn
@@ -161,7 +183,6 @@ func (r *trimRound) probe(at backlogPosition) (backlogProbe, error) {
 		first, err = inbox.NextMsgWithContext(ctx)
 	}
 	if err == nil && first.Header.Get("Status") == "404" && first.Header.Get(nats.JSStream) == "" {
-		r.probes[at] = backlogProbe{}
 		return backlogProbe{}, nil
 	}
 	if err == nil {
@@ -172,6 +193,6 @@ func (r *trimRound) probe(at backlogPosition) (backlogProbe, error) {
 	}
 	laterCount, countErr := strconv.ParseInt(end.Header.Get("Nats-Num-Pending"), 10, 64)
 	seq, seqErr := strconv.ParseUint(end.Header.Get(nats.JSLastSequence), 10, 64)
-	r.probes[at] = backlogProbe{laterCount + 1, int64(max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)), seq}
-	return r.probes[at], errors.Join(countErr, seqErr)
+	firstSize := max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)
+	return backlogProbe{laterCount + 1, int64(firstSize), seq}, errors.Join(countErr, seqErr)
 }

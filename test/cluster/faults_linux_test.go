@@ -303,6 +303,9 @@ func (s *scenario) restorePower(nodes ...int) {
 func (s *scenario) powerCut(node int) {
 	s.cutPower(node)
 	s.continueWithoutNode()
+	if s.isSingleNode {
+		s.recordPowerCut()
+	}
 	s.restorePower(node)
 	s.restart(s.t, node)
 }

@@ -52,6 +52,8 @@ type message struct {
 	delay               time.Duration
 	sendCount           int
 	deliveries          []*delivery
+	// unsyncedCount is the number of the first deliveries that a power cut may have undone. See recordPowerCut.
+	unsyncedCount int
 }
 
 type delivery struct {
@@ -150,6 +152,19 @@ func (h *history) recordReceipt(id string) {
 		m := h.messages[id]
 		m.receiptedAt, h.newestReceipted[m.flow] = time.Now(), m.sentAt
 		h.receipts[m.flow] = append(h.receipts[m.flow], m.receiptedAt)
+	})
+}
+
+// recordPowerCut records that a single node has lost what it had not synced. It delivers a message before the sync, so
+// only a RECEIPT shows that a message must survive: its own, a later one of its producer, or that of its forwarder.
+func (h *history) recordPowerCut() {
+	h.update(func() {
+		for _, m := range h.messages {
+			isForwarded := slices.ContainsFunc(m.deliveries, func(d *delivery) bool { return d.commit != "" && h.commits[d.commit].hasReceipt })
+			if m.sentAt.After(h.newestReceipted[m.flow]) && !isForwarded {
+				m.unsyncedCount = len(m.deliveries)
+			}
+		}
 	})
 }
 
@@ -285,7 +300,8 @@ func (h *history) checkComplete(isIncluded func(*output) bool) error {
 			found.add("receipted messages lost or stuck", o, id, m, deliveries)
 		case len(m.deliveries) > 0 && m.flow.isTransaction:
 			found.add("transactions half applied", o, id, m, deliveries)
-		case len(deliveries) > 0 || m.flow.forwarder != nil && len(m.deliveries) > 0:
+		case len(m.deliveries) == m.unsyncedCount:
+		case len(deliveries) > 0 || m.flow.forwarder != nil:
 			found.add("delivered messages lost or stuck", o, id, m, m.deliveries)
 		}
 	})

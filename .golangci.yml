@@ -75,10 +75,6 @@ linters:
       - path: _test\.go
         linters: [errcheck]
         source: "defer |t\\.Cleanup|Close\\("
-      # Tests receive from a channel of errors only to wait.
-      - path: _test\.go
-        linters: [errcheck]
-        source: "^\\s*(case )?<-"
       # A package that contains only tests has no file for a package comment.
       - path: _test\.go
         linters: [revive]

@@ -68,7 +68,7 @@ func (l *load) publishThroughGateway(nc *nats.Conn, f *flow) error {
 			case <-future.Ok():
 				id, _ := messageID(future.Msg().Data)
 				l.recordReceipt(id)
-			case <-future.Err():
+			case <-future.Err(): //nolint:errcheck // The message has no receipt, whatever the cause.
 			}
 		}
 		if l.rushCount.Load() <= 0 {

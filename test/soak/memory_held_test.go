@@ -145,7 +145,7 @@ func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
 		return err
 	case <-stop: // The test ended before the server disconnected this client.
 		_ = c.Close()
-		<-result // The read fails because the socket was just closed.
+		<-result //nolint:errcheck // The read fails because the socket was just closed.
 		return nil
 	}
 }

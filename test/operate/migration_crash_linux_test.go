@@ -71,7 +71,7 @@ func (d oldDirectory) interrupt(fault func(hasEnded func() bool)) string {
 	go func() { exited <- cmd.Wait() }()
 	fault(func() bool { return len(exited) > 0 || d.isMigrated() })
 	_ = cmd.Process.Kill() // The process may have exited.
-	<-exited //nolint:errcheck // The process was killed, or its output has the error.
+	<-exited               //nolint:errcheck // The process was killed, or its output has the error.
 	d.t.Log(output.String())
 	return output.String()
 }

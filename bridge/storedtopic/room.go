@@ -34,7 +34,7 @@ const (
 // roomReview is what the latest round of makeRoom has found.
 type roomReview struct {
 	freeBytes int64
-	holders   []holder
+	holders   []*holder
 	expiresAt time.Time
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -58,30 +57,26 @@ type holder struct {
 }
 
 // findHolders returns the holders, largest first. Each takes about 20 probes, so it measures several at once.
-func (r *trimRound) findHolders() (holders []holder, _ error) {
+func (r *trimRound) findHolders() (holders []*holder, _ error) {
 	for i := range r.subs {
 		if r.subs[i].hasBacklog {
-			holders = append(holders, holder{trimmedSubscription: &r.subs[i]})
+			holders = append(holders, &holder{trimmedSubscription: &r.subs[i]})
 		}
 	}
-	group, ctx := errgroup.WithContext(r.ctx)
-	group.SetLimit(r.maxConcurrentProbes())
-	for i := 0; i < len(holders) && ctx.Err() == nil; i++ {
-		group.Go(func() error {
-			for _, filter := range holders[i].filters {
-				bytes, err := r.estimateBytes(backlogPosition{filter, holders[i].floor}, 0, r.state.LastSeq)
-				if err != nil {
-					return err
-				}
-				holders[i].bytes += bytes
+	err := stream.TryInParallel(r.ctx, r.maxConcurrentProbes(), holders, func(_ context.Context, h *holder) error {
+		for _, filter := range h.filters {
+			bytes, err := r.estimateBytes(backlogPosition{filter, h.floor}, 0, r.state.LastSeq)
+			if err != nil {
+				return err
 			}
-			return nil
-		})
-	}
-	if err := cmp.Or(group.Wait(), r.ctx.Err()); err != nil {
+			h.bytes += bytes
+		}
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(holders, func(a, b holder) int { return cmp.Compare(b.bytes, a.bytes) })
+	slices.SortStableFunc(holders, func(a, b *holder) int { return cmp.Compare(b.bytes, a.bytes) })
 	return holders, nil
 }
 
@@ -94,7 +89,7 @@ func (r *trimRound) maxConcurrentProbes() int {
 }
 
 // totalBytes adds up the result of findHolders. Of those that overlap, only the largest counts.
-func totalBytes(holders []holder) (total int64) {
+func totalBytes(holders []*holder) (total int64) {
 	var counted []string
 	for _, h := range holders {
 		if !slices.ContainsFunc(counted, h.overlaps) {

@@ -103,6 +103,7 @@ func TestCommitToTopicsWaitsForRoom(t *testing.T) {
 		d.leaveSubscriptions("eve", "/topic/a")
 		live, c := d.connect("alice"), d.connect("eve")
 		live.Subscribe("s", "/topic/a")
+		bubble.Settle() // The node reads the stream again after the durable SUBSCRIBE, and must not see the limit.
 		rig.UpdateStream(t, d.js, durableStreamName, func(cfg *jetstream.StreamConfig) { cfg.MaxBytes = 4 * fillSize })
 		var frames []stompclient.Frame
 		for i := range 5 {

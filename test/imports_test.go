@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"bridge/broker", "bridge/dataformat", "bridge/internal/..."},
 	{"bridge/certexpiry", "bridge/message", "bridge/network", "bridge/share", "bridge/warning"},
 	{"router/..."},
-	{"connector/adminapi", "connector/config", "connector/frame"},
+	{"connector/adminapi", "connector/config", "connector/frame", "connector/textfile"},
 }
 
 // importersByLibrary lists, for each third-party library, the product packages that may import it. The longest matching
@@ -52,4 +52,5 @@ var importersByLibrary = map[string][]string{
 	"golang.org/x/sync":                          {"bridge/..."},
 	"golang.org/x/sys":                           {"bridge/...", "cmd/natstomp/...", "connector/internal/listen"},
 	"golang.org/x/term":                          {"cmd/natstomp/..."},
+	"golang.org/x/text":                          {"authz", "cmd/natstomp/internal/command/migrate/importer", "connector/textfile"},
 }

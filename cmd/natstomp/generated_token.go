@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
-	"strings"
 
 	"github.com/natstomp/natstomp/bridge/dataformat"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 )
@@ -60,7 +60,7 @@ func setGeneratedToken(config *connector.Config, isTerminal bool, log *slog.Logg
 	case err != nil:
 		return tokenBanner{description: "not stored, and printed only to a terminal (to create one, run natstomp admin-token)"}
 	}
-	return tokenBanner{description: "to show it, run natstomp admin-token --show-generated --nats-embedded-store-dir " + quoteForShell(storeDir)}
+	return tokenBanner{description: "to show it, run natstomp admin-token --show-generated --nats-embedded-store-dir " + cli.QuoteForShell(storeDir)}
 }
 
 // obtainToken returns the node's generated token and describes it. An error means that the token is not in storeDir.
@@ -83,6 +83,3 @@ func obtainToken(config *connector.Config, storeDir string) (token auth.AdminTok
 	}
 	return token, "generated, kept in " + auth.StoredAdminTokenPath(storeDir) + " (to replace it, run natstomp admin-token)", nil
 }
-
-// quoteForShell returns text as one word of a POSIX shell.
-func quoteForShell(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

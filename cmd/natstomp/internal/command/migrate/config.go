@@ -51,7 +51,8 @@ and groups files, and credentials.properties. For RabbitMQ, give the output of
 			return err
 		}
 		_, err = fmt.Fprintf(p.Stdout, "%sThis report is also in %s. To start the broker:\n    natstomp serve --config %s\n",
-			files[importer.ReportFile], filepath.Join(*out, importer.ReportFile), filepath.Join(*out, importer.ConfigFile))
+			files[importer.ReportFile], filepath.Join(*out, importer.ReportFile),
+			cli.QuoteForShell(filepath.Join(*out, importer.ConfigFile)))
 		return err
 	}
 	return c

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 var placeholder = regexp.MustCompile(`\$\{[^{}]*\}`)
@@ -56,7 +57,7 @@ func (t *translation) expandPlaceholders() {
 			properties[n.name] = n
 		}
 	}
-	room := maxFileSize
+	room := textfile.MaxSize
 	t.broker.walk(func(n *node) {
 		n.value = placeholder.ReplaceAllStringFunc(n.value, func(reference string) string {
 			property := properties[reference[2:len(reference)-1]]

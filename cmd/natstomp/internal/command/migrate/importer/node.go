@@ -11,7 +11,7 @@ type node struct {
 	name, value string
 	parent      *node
 	children    []*node
-	line        int  // the line of an XML element, or 0
+	line        int  // the line of an XML element or of a setting in rabbitmq.conf, or 0
 	isUsed      bool // the node was translated or reported; its children have their own marks
 }
 

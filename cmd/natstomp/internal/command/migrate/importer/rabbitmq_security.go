@@ -2,7 +2,6 @@ package importer
 
 import (
 	"cmp"
-	"crypto/tls"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -10,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/textfile"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -83,7 +83,7 @@ func (t *translation) translateListeners(conf *node) {
 	withTLS := func(n *node, listener, options, address string) {
 		cert, _ := filepath.Abs(conf.take(options + "certfile")) // After an error, loading the empty path fails.
 		key, _ := filepath.Abs(conf.take(options + "keyfile"))
-		if _, err := tls.LoadX509KeyPair(cert, key); err != nil || conf.take(options+"fail_if_no_peer_cert") == "true" {
+		if _, err := textfile.ReadKeyPair(cert, key); err != nil || conf.take(options+"fail_if_no_peer_cert") == "true" {
 			t.reportSetting(n, "The TLS listener is left out. It requires client certificates, or its certificate or key cannot be read.")
 			return
 		}

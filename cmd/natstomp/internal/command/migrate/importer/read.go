@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -13,22 +15,25 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"unicode/utf8"
+
+	"github.com/magiconair/properties"
+	"golang.org/x/net/html/charset"
+	"golang.org/x/text/encoding/charmap"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
-// These limits apply to each input file.
-const (
-	maxFileSize = 16 << 20
-	maxDepth    = 32
-)
+// maxDepth limits the nesting of XML and JSON.
+const maxDepth = 32
 
 var errTooDeep = fmt.Errorf("the content is nested more than %d levels deep", maxDepth)
 
 // input holds the parsed files. The name of a file's node is the file's path.
 type input struct {
+	report
 	files       []*node
 	broker      *node // the broker element of activemq.xml, or nil
 	definitions *node // RabbitMQ's definitions, or nil
@@ -39,7 +44,7 @@ func readInput(paths []string) (*input, error) {
 	in := &input{}
 	for _, path := range paths {
 		if err := in.readFile(path); err != nil {
-			return nil, fmt.Errorf("%s: %s", path, cli.FileErrorReason(err))
+			return nil, errors.New(cli.SanitizeForTerminal(path + ": " + cli.FileErrorReason(err)))
 		}
 	}
 	if in.broker == nil && in.definitions == nil {
@@ -49,39 +54,46 @@ func readInput(paths []string) (*input, error) {
 	return in, nil
 }
 
-func (in *input) readFile(path string) error {
+// readText returns the text of a file, with LF as the line end. isUnicode means that the file has a byte order mark,
+// which takes precedence over the encoding that its format declares.
+func readText(path string) (text []byte, isUnicode bool, err error) {
 	f, err := os.Open(filepath.Clean(path))
 	if err != nil {
-		return err
+		return nil, false, err
 	}
 	defer func() { _ = f.Close() }()
-	content, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	var raw bytes.Buffer
+	decoded, err := textfile.ReadFrom(io.TeeReader(f, &raw), textfile.MaxSize)
+	for _, line := range textfile.Lines(string(decoded)) {
+		text = append(append(text, line...), '\n')
+	}
+	return text, !bytes.Equal(decoded, raw.Bytes()), err
+}
+
+func (in *input) readFile(path string) error {
+	content, isUnicode, err := readText(path)
 	if err != nil {
 		return err
-	}
-	if len(content) > maxFileSize {
-		return fmt.Errorf("the file is larger than %d MiB", maxFileSize>>20)
 	}
 	file, earlierConf := &node{name: path}, in.fileNamed("*.conf")
 	in.files = append(in.files, file)
-	content = bytes.TrimPrefix(content, []byte("\ufeff"))
 	start := bytes.TrimSpace(content)
 	isXML, isJSON := bytes.HasPrefix(start, []byte("<")), bytes.HasPrefix(start, []byte("{"))
 	switch extension := filepath.Ext(path); {
 	case (isXML || isJSON) && (in.broker != nil || in.definitions != nil):
 		return errors.New("only one XML or JSON file can be translated at a time")
 	case isXML:
-		in.broker, err = parseActiveMQ(file, content)
+		in.broker, err = parseActiveMQ(file, content, isUnicode)
 	case isJSON:
 		in.definitions, err = file, parseDefinitions(file, content)
 	case extension == ".conf" && earlierConf != nil:
 		return errors.New("only one .conf file can be translated; concatenate the files first")
 	case extension == ".conf":
-		parseConf(file, string(content))
+		err = in.parseConf(file, string(content))
 	case extension == ".config":
 		file.value = string(content)
 	default:
-		parseProperties(file, decodeLatin1(content))
+		err = in.parseProperties(file, string(content), isUnicode)
 	}
 	return err
 }
@@ -97,8 +109,8 @@ func (in *input) fileNamed(pattern string) (found *node) {
 }
 
 // parseActiveMQ parses activemq.xml into file, and returns its broker element.
-func parseActiveMQ(file *node, content []byte) (*node, error) {
-	if err := parseXML(file, content); err != nil {
+func parseActiveMQ(file *node, content []byte, isUnicode bool) (*node, error) {
+	if err := parseXML(file, content, isUnicode); err != nil {
 		return nil, err
 	}
 	switch brokers := slices.DeleteFunc(file.search("broker"), func(n *node) bool { return n.line == 0 }); {
@@ -111,14 +123,14 @@ func parseActiveMQ(file *node, content []byte) (*node, error) {
 	}
 }
 
-func parseXML(current *node, content []byte) error {
+func parseXML(current *node, content []byte, isUnicode bool) error {
 	d := xml.NewDecoder(bytes.NewReader(content))
-	d.CharsetReader = func(charset string, r io.Reader) (io.Reader, error) {
-		if !strings.EqualFold(charset, "ISO-8859-1") && !strings.EqualFold(charset, "US-ASCII") {
-			return nil, errors.New("convert the file to UTF-8")
+	d.CharsetReader = func(label string, r io.Reader) (io.Reader, error) {
+		// A declaration that was readable without decoding is not in UTF-16, whatever it says.
+		if _, name := charset.Lookup(label); isUnicode || strings.HasPrefix(name, "utf-") {
+			return r, nil
 		}
-		rest, err := io.ReadAll(r)
-		return strings.NewReader(decodeLatin1(rest)), err
+		return charset.NewReaderLabel(label, r)
 	}
 	for depth := 0; depth <= maxDepth; {
 		line, _ := d.InputPos()
@@ -150,15 +162,29 @@ func parseXML(current *node, content []byte) error {
 	return errTooDeep
 }
 
+// decodeJSON decodes content into value. It refuses invalid UTF-8 and duplicate names, and its errors have the line.
+func decodeJSON(content []byte, value any, options ...jsonv2.Options) error {
+	err := jsonv2.Unmarshal(content, value, options...)
+	line := func(offset int64) int { return 1 + bytes.Count(content[:offset], []byte("\n")) }
+	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return fmt.Errorf("line %d: invalid JSON: %w", line(e.ByteOffset), e.Err)
+	}
+	if e, ok := errors.AsType[*jsonv2.SemanticError](err); ok {
+		cause := cmp.Or(e.Err, errors.New("the value has the wrong type"))
+		return fmt.Errorf("line %d: %.200q: %w", line(e.ByteOffset), e.JSONPointer.LastToken(), cause)
+	}
+	return err
+}
+
 func parseDefinitions(file *node, content []byte) error {
+	if err := decodeJSON(content, new(jsontext.Value)); err != nil {
+		return err
+	}
 	d := json.NewDecoder(bytes.NewReader(content))
 	d.UseNumber()
 	var document map[string]any
 	if err := d.Decode(&document); err != nil {
-		return fmt.Errorf("invalid JSON: %w", err)
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("invalid JSON: text follows the first object")
+		return err
 	}
 	if err := addJSONObject(file.use(), document, 0); err != nil {
 		return err
@@ -203,53 +229,65 @@ func addJSONValue(parent *node, name string, value any, depth int) error {
 	return nil
 }
 
-// These expressions follow the documentation of java.util.Properties.load.
-var (
-	propertyLine   = regexp.MustCompile(`(?s)[#!][^\n]*|((?:\\.|[^\\=: \t\f\n])+)[ \t\f]*[=:]?[ \t\f]*((?:\\.|[^\\\n])*)`)
-	propertyEscape = regexp.MustCompile(`\\(\n[ \t\f]*|u[0-9a-fA-F]{4}|.)`)
-)
+// surrogatePair matches the two escapes of a character above U+FFFF, which package properties would decode separately.
+// It also matches an escaped backslash, so that its second half starts no escape.
+var surrogatePair = regexp.MustCompile(`\\\\|\\u(?i:d[89ab][0-9a-f]{2})\\u(?i:d[c-f][0-9a-f]{2})`)
 
-func parseProperties(file *node, text string) {
-	unescape := func(escape string) string {
-		if escape[1] == '\n' {
-			return ""
+// parseProperties parses a Java properties file, which is in ISO-8859-1 unless it has a byte order mark.
+func (in *input) parseProperties(file *node, text string, isUnicode bool) error {
+	if !isUnicode {
+		for number, line := range textfile.Lines(text) {
+			if utf8.ValidString(line) && multibyteProperty.MatchString(line) {
+				in.reportAccess(&node{name: "property", parent: file, line: number, isUsed: true}, "As in ActiveMQ, the "+
+					"line is read as ISO-8859-1. If it is meant as UTF-8, save the file with a byte order mark.")
+			}
 		}
-		if r, _, _, err := strconv.UnquoteChar(escape, 0); err == nil && strings.Contains("tnrfu", escape[1:2]) {
-			return string(r)
-		}
-		return escape[1:]
+		text, _ = charmap.ISO8859_1.NewDecoder().String(text) // Every byte is valid.
 	}
-	for _, m := range propertyLine.FindAllStringSubmatch(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), -1) {
-		if m[1] != "" {
-			file.addChild(propertyEscape.ReplaceAllStringFunc(m[1], unescape), propertyEscape.ReplaceAllStringFunc(m[2], unescape))
+	text = surrogatePair.ReplaceAllStringFunc(text, func(escapes string) string {
+		if escapes == `\\` {
+			return escapes
 		}
+		character, _ := jsontext.AppendUnquote(nil, `"`+escapes+`"`) // JSON has the same escapes.
+		return string(character)
+	})
+	parsed, err := (&properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}).LoadBytes([]byte(text))
+	if err != nil {
+		var line int
+		_, _ = fmt.Sscanf(err.Error(), "properties: Line %d", &line) // The rest of the error can quote a password.
+		return fmt.Errorf(`line %d: the property has no name, or \u is not followed by four hexadecimal digits`, line)
 	}
+	for _, key := range parsed.Keys() {
+		file.addChild(key, parsed.GetString(key, ""))
+	}
+	return nil
 }
+
+// multibyteProperty matches a line that is not a comment and has a character outside ASCII.
+var multibyteProperty = regexp.MustCompile(`^\s*([^#!\s].*)?[^\x00-\x7f]`)
 
 // quotedConfLine matches a line of rabbitmq.conf up to the end of a value in single quotes.
 var quotedConfLine = regexp.MustCompile(`^[^#=]*=\s*'[^']*'`)
 
 // parseConf parses rabbitmq.conf, whose lines have the form "key = value # comment". A key can have escaped dots, and a
 // value in single quotes can contain "#".
-func parseConf(file *node, text string) {
-	for line := range strings.Lines(text) {
+func (in *input) parseConf(file *node, text string) error {
+	for number, line := range textfile.Lines(text) {
 		quoted := quotedConfLine.FindString(line)
 		rest, _, _ := strings.Cut(line[len(quoted):], "#")
 		line = quoted + rest
-		if key, value, ok := strings.Cut(line, "="); ok {
-			file.addChild(strings.ReplaceAll(strings.TrimSpace(key), `\.`, "."), strings.Trim(strings.TrimSpace(value), "'"))
-		} else if strings.TrimSpace(line) != "" {
-			file.addChild("(line without a value)", "")
+		switch key, value, ok := strings.Cut(line, "="); {
+		case !utf8.ValidString(line):
+			return fmt.Errorf("line %d: invalid UTF-8; save the file as UTF-8", number)
+		case ok:
+			key = strings.ReplaceAll(strings.TrimSpace(key), `\.`, ".")
+			file.addChild(key, strings.Trim(strings.TrimSpace(value), "'")).line = number
+		case strings.TrimSpace(line) != "":
+			in.reportSetting(&node{name: "text", parent: file, line: number, isUsed: true},
+				`The line is ignored, because it does not have the form "key = value".`)
 		}
 	}
-}
-
-func decodeLatin1(content []byte) string {
-	var text strings.Builder
-	for _, b := range content {
-		text.WriteRune(rune(b))
-	}
-	return text.String()
+	return nil
 }
 
 // Queue is a queue that the configuration of a broker declares.

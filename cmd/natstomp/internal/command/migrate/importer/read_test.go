@@ -1,11 +1,18 @@
 package importer
 
 import (
+	"cmp"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // writeFiles writes pairs of a name and a content to a new directory, and returns the paths.
@@ -40,16 +47,23 @@ func TestBadInput(t *testing.T) {
 		{`<!DOCTYPE b [<!ENTITY e SYSTEM "file:///etc/passwd">]><broker>&e;</broker>`, "line 1: DOCTYPE and entity"},
 		{`<broker brokerName="&e;"/>`, "invalid character entity"},
 		{`<broker>`, "unexpected EOF"},
-		{`<?xml version="1.0" encoding="UTF-7"?><broker/>`, "convert the file to UTF-8"},
+		{`<?xml version="1.0" encoding="UTF-7"?><broker/>`, `unsupported charset: "UTF-7"`},
 		{`<beans/>`, "expected one <broker> element, found 0"},
 		{`<configuration><core><name>a</name></core></configuration>`, "Artemis"},
 		{strings.Repeat("<a>", 100), "nested more than 32 levels"},
 		{`{"queues":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "}", "nested more than 32 levels"},
-		{`{"queues": [}`, "invalid JSON"},
-		{`{"queues": []} {"users": []}`, "text follows"},
+		{"{\r\"queues\": [\r}", "line 3: invalid JSON"},
+		{"{\"queues\": []}\n{\"users\": []}", "line 2: invalid JSON"},
+		{"{\"queues\": [],\r\n\"queues\": []}", "line 2: invalid JSON: duplicate"},
+		{"{\"queues\": [\n{\"name\": \"k\xf6ln\"}]}", "line 2: invalid JSON: invalid UTF-8"},
+		{`{"queues": [`, "invalid JSON: unexpected EOF"},
+		{"<broker>\n<a b='k\xf6ln'/></broker>", "line 2: invalid UTF-8"},
+		{"<\x00b\x00", "UTF-16 without a byte order mark"},
+		{"a=b\n\n=s3cret", "line 3: the property has no name"},
+		{"a=b\nc=s3cret\\u12", "line 2: the property has no name, or \\u"},
 		{`{"name": "a package"}`, "no RabbitMQ definitions"},
 		{"", "expected ActiveMQ's activemq.xml"},
-		{strings.Repeat(" ", maxFileSize+1), "larger than 16 MiB"},
+		{strings.Repeat(" ", textfile.MaxSize+1), "larger than the limit of 16 MiB"},
 	} {
 		path := writeFiles(t, "input", c.content)[0]
 		if _, err := Queues(path); err == nil || !strings.Contains(err.Error(), c.want) || !strings.HasPrefix(err.Error(), path) {
@@ -65,23 +79,113 @@ func TestSecondConfFile(t *testing.T) {
 	}
 }
 
-func TestParseProperties(t *testing.T) {
-	file := &node{}
-	parseProperties(file, "# a=b\\\n ! c=d\r\na=1\n  b : 2 \nc 3=#\nd\\ e\\:=\\u00e9\\t\\b\\\\\nf=x,\\\n   y\ng\n")
-	var got []string
-	for _, n := range file.children {
-		got = append(got, n.name, n.value)
+func toUTF16(text string) string {
+	encoded, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+	return encoded
+}
+
+// TestSavedForms checks that each test case gives the same result however its files were saved.
+func TestSavedForms(t *testing.T) {
+	forms := map[string]func(string) string{
+		"UTF-8 with a byte order mark": func(text string) string { return "\ufeff" + text },
+		"UTF-16 with CR LF":            func(text string) string { return toUTF16(strings.ReplaceAll(text, "\n", "\r\n")) },
+		"CR":                           func(text string) string { return strings.ReplaceAll(text, "\n", "\r") },
 	}
-	if want := []string{"a", "1", "b", "2 ", "c", "3=#", "d e:", "é\tb\\", "f", "x,y", "g", ""}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	cases := readCases(t)
+	for _, name := range []string{"activemq_jaas.txtar", "rabbitmq_users.txtar"} {
+		translateAs := func(save func(string) string) map[string]string {
+			var input []string
+			for _, f := range cases[name].Files {
+				if !strings.HasPrefix(f.Name, "want/") {
+					input = append(input, f.Name, save(string(f.Data)))
+				}
+			}
+			result, err := translate(t, input...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return result
+		}
+		want := translateAs(strings.Clone)
+		for form, save := range forms {
+			if got := translateAs(save); !maps.Equal(got, want) {
+				t.Errorf("%s as %s:\n%v\nwant:\n%v", name, form, got, want)
+			}
+		}
 	}
 }
 
-func TestQuotedValueInConf(t *testing.T) {
-	t.Parallel()
-	file := &node{}
-	parseConf(file, "a = 'ab#cd' # it's quoted\n# b = 'x'\nc = d # e = 'f'\n")
-	if len(file.children) != 2 || file.peek("a") != "ab#cd" || file.peek("c") != "d" {
-		t.Errorf("got a=%q and c=%q in %d lines", file.peek("a"), file.peek("c"), len(file.children))
+func TestXMLEncodings(t *testing.T) {
+	document := func(encoding, name string) string {
+		return `<?xml version="1.0" encoding="` + encoding + `"?><broker><destinations><queue name="` + name +
+			`"/></destinations></broker>`
+	}
+	for _, content := range []string{
+		document("windows-1252", "k\xf6ln\x80"),
+		document("ISO-8859-15", "k\xf6ln\xa4"),
+		document("UTF-16", "köln€"),
+		toUTF16(document("UTF-16", "köln€")),
+		toUTF16(document("UTF-8", "köln€")),
+		toUTF16(document("windows-1252", "köln€")),
+	} {
+		if got, err := Queues(writeFiles(t, "input", content)[0]); err != nil || len(got) != 1 || got[0].Name != "köln€" {
+			t.Errorf("%q: got %v, %v", content, got, err)
+		}
+	}
+}
+
+func TestSettingsFiles(t *testing.T) {
+	for _, c := range []struct {
+		name, content string
+		want          []string
+		report        string
+	}{
+		{
+			"a.properties", "# a=b\\\n ! c=d\r\na=1\n  b : 2 \nc 3=#\nd\\ e\\:=\\u00e9\\t\\b\\\\\nf=x,\\\r\n   y\ng\nh=${a}${\\",
+			[]string{"a", "1", "b", "2 ", "c", "3=#", "d e:", "é\tb\\", "f", "x,y", "g", "", "h", "${a}${"},
+			"",
+		},
+		{"a.properties", `a=\uD83D\ude00 \\uD83D`, []string{"a", `😀 \uD83D`}, ""},
+		{"a.properties", "# ©\nj\xf6rg=1", []string{"jörg", "1"}, ""},
+		{"a.properties", toUTF16("jörg=€"), []string{"jörg", "€"}, ""},
+		{"a.properties", "\ufeffjörg=€", []string{"jörg", "€"}, ""},
+		{"a.properties", "\nörg=1", []string{"Ã¶rg", "1"}, `ISO-8859-1.*\n.*a.properties:2`},
+		{"a.conf", "a = 'ab#cd' # it's quoted\n# b = '\xf6'\nc = d # e = 'f'\n", []string{"a", "ab#cd", "c", "d"}, ""},
+		{"a.conf", "a = b\rc: d", []string{"a", "b"}, `key = value.*\n.*a.conf:2`},
+	} {
+		in := &input{}
+		if err := in.readFile(writeFiles(t, c.name, c.content)[0]); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, n := range in.files[0].children {
+			got = append(got, n.name, n.value)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%q: got %q, want %q", c.content, got, c.want)
+		}
+		report := in.formatReport()
+		if !regexp.MustCompile(cmp.Or(c.report, `^[A-Z\s]+$`)).Match(report) {
+			t.Errorf("%q: got the report %q, want %q", c.content, report, c.report)
+		}
+	}
+}
+
+func TestInvalidUTF8InConf(t *testing.T) {
+	_, err := readInput(writeFiles(t, "a.conf", "\nloopback_users.j\xf6rg = true"))
+	if err == nil || !strings.Contains(err.Error(), "line 2: invalid UTF-8") {
+		t.Errorf("got the error %v, want one about line 2", err)
+	}
+}
+
+func TestNamesCannotControlTerminal(t *testing.T) {
+	const name = `a\u001b[2J\u009b\u202e`
+	got, err := translate(t, "input", `{"`+name+`": 1, "queues": [{"name": "`+name+`", "vhost": "`+name+`"}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = translate(t, "input", "<a\u202e></b\u009b>")
+	if text := got[ReportFile] + err.Error(); strings.ContainsAny(text, "\x1b\u009b\u202e") {
+		t.Errorf("the output has a control character: %q", text)
 	}
 }

@@ -19,6 +19,9 @@ type section struct {
 }
 
 func (s *section) add(n *node, reason string) {
+	if s.placesByReason == nil {
+		s.placesByReason = map[string][]string{}
+	}
 	places, isKnown := s.placesByReason[reason]
 	if !isKnown {
 		s.reasons = append(s.reasons, reason)

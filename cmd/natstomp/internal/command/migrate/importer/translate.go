@@ -43,7 +43,6 @@ type queueEntry struct {
 // translation collects the result for one broker.
 type translation struct {
 	*input
-	report
 	router          *router.Router
 	config          object // the settings by path, such as "queues.declare"
 	isListed        map[string]bool
@@ -63,7 +62,6 @@ func Translate(paths []string, dir string) (map[string][]byte, error) {
 	}
 	t := &translation{input: in, config: object{}, isListed: map[string]bool{}, users: map[string]auth.Entry{}}
 	t.policy = policy{origins: map[rule]*node{}, bySubject: map[string][]rule{}}
-	t.access.placesByReason, t.settings.placesByReason = map[string][]string{}, map[string][]string{}
 	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
@@ -103,9 +105,9 @@ func readTokenFile(path string) AdminToken {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() > maxTokenFileSize {
 		return ""
 	}
-	text, err := os.ReadFile(filepath.Clean(path))
+	text, err := textfile.ReadSecret(path)
 	if err != nil {
 		return ""
 	}
-	return AdminToken(strings.TrimSpace(string(text)))
+	return AdminToken(strings.TrimSpace(text))
 }

@@ -6,17 +6,18 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
 	// fetchTimeout limits one download of a key set, including redirects.
 	fetchTimeout = 10 * time.Second
 	// maxResponseSize is the maximum size of a key set response, in bytes.
-	maxResponseSize = 1 << 20
+	maxResponseSize = textfile.MiB
 	// maxRedirects is the maximum number of redirects in one fetch.
 	maxRedirects = 3
 )
@@ -62,12 +63,9 @@ func fetchJWKS(ctx context.Context, client *http.Client, u *url.URL) ([]byte, er
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: unexpected HTTP status %d", u.Host, resp.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize+1))
+	body, err := textfile.ReadFrom(resp.Body, maxResponseSize)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", u.Host, err)
-	}
-	if len(body) > maxResponseSize {
-		return nil, fmt.Errorf("%s: the response is larger than %d bytes", u.Host, maxResponseSize)
 	}
 	return body, nil
 }

@@ -1,21 +1,16 @@
 package auth
 
 import (
-	"fmt"
-	"io"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
-const (
-	// maxFileSize is the maximum size of a users or key file, in bytes.
-	maxFileSize = 16 << 20
-	// watchInterval is how often files are polled for changes. A stat call costs microseconds, works on every file
-	// system, and detects the symlink swap that Kubernetes uses to update files.
-	watchInterval = time.Second
-)
+// watchInterval is how often files are polled for changes. A stat call costs microseconds, works on every file system,
+// and detects the symlink swap that Kubernetes uses to update files.
+const watchInterval = time.Second
 
 // watchedFile is a configuration file that is polled for changes.
 type watchedFile struct {
@@ -28,23 +23,13 @@ type watchedFile struct {
 	infoAtLastPoll os.FileInfo // guarded by mu; the file's metadata at the previous poll
 }
 
-// read returns the file's contents. It also records the file's metadata, so that pollChanged can detect later changes.
+// read returns the file's text. It also records the file's metadata, so that pollChanged can detect later changes.
 func (w *watchedFile) read() ([]byte, error) {
-	f, err := os.Open(filepath.Clean(w.path))
+	// The metadata comes first, so that a change between the two steps causes another read.
+	info, _ := os.Stat(w.path) // Read reports a file that is missing or inaccessible.
+	text, err := textfile.Read(w.path, textfile.MaxSize)
 	if err != nil {
 		return nil, err
-	}
-	defer func() { _ = f.Close() }() // The file was only read, so a close error is harmless.
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > maxFileSize {
-		return nil, fmt.Errorf("%s: the file is larger than %d bytes", w.path, maxFileSize)
 	}
 	w.mu.Lock()
 	w.infoAtLastRead = info

@@ -127,6 +127,7 @@ func invalidAuthCases() []invalidCase {
 			c.Auth.Mode = "none"
 		}, wantErrorPaths("auth.jwt.hmac_secret", "auth.jwt.public_key_files", "auth.jwt.jwks")},
 		{"key files", func(c *connector.Config) { jwt(c).PublicKeyFiles = []string{"a", "", "a"} }, wantErrorPaths("auth.jwt.public_key_files[1]", "auth.jwt.public_key_files[2]")},
+		{"unknown meaning of spaces", func(c *connector.Config) { jwt(c).SpacesInRoles = "yes" }, wantErrorPaths("auth.jwt.spaces_in_roles")},
 		{"JWKS over http", func(c *connector.Config) { jwt(c).JWKS = "http://example.org/keys" }, wantErrorPaths("auth.jwt.jwks")},
 		{"JWKS without host", func(c *connector.Config) { jwt(c).JWKS = "https:///keys" }, wantErrorPaths("auth.jwt.jwks")},
 		{"JWKS with an invalid URL", func(c *connector.Config) { jwt(c).JWKS = "https://%zz" }, wantErrorPaths("auth.jwt.jwks")},

@@ -1,9 +1,13 @@
 package auth
 
 import (
+	"errors"
 	"math"
+	"reflect"
 	"strings"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // maxRoles is the maximum number of roles in a token.
@@ -11,6 +15,14 @@ const maxRoles = 256
 
 // kubeMQSubject is the sub of every token that kubemqctl generates. The token's owner is in aud.
 const kubeMQSubject = "JWT Token"
+
+// The errors of claims.lookup.
+var (
+	errIncompleteClaim = errors.New("is incomplete (_claim_names or hasgroups); " +
+		"let the issuer send only the groups that are assigned to this application")
+	errAmbiguousClaim    = errors.New("is ambiguous, because its path leads to two different values")
+	errPathWithoutObject = errors.New("cannot be read, because a part of its path is not a JSON object")
+)
 
 // claims holds the claims of a verified token.
 type claims map[string]any
@@ -70,20 +82,36 @@ func (c claims) isRefreshToken() bool {
 	return false
 }
 
-// roles returns the roles listed in the named claim. The claim is either a list of strings or one space-separated
-// string, as the "scope" claim is (RFC 8693, 4.2). An empty list, null or a missing claim means no roles.
+// roles returns the roles in the claim cfg.RolesClaim, which is a list of strings or one string. An empty list, null or
+// a missing claim means no roles.
 //
-// A malformed role is an error. Skipping it would be unsafe, because a deny rule for that role would no longer apply to
-// the client.
-func (c claims) roles(claimName string) ([]string, error) {
-	value, ok := c.lookup(claimName)
-	if !ok || value == nil || claimName == "" {
+// Roles that are malformed or may be incomplete are an error. Skipping a role would be unsafe, because a deny rule for
+// that role would no longer apply to the client.
+func (c claims) roles(cfg config.JWT) ([]string, error) {
+	if cfg.RolesClaim == "" {
 		return nil, nil
+	}
+	value, err := c.lookup(cfg.RolesClaim)
+	if value == nil && c.isIncomplete("groups") { // Entra ID can also be told to put the groups into another claim.
+		err = errIncompleteClaim
+	}
+	if err != nil {
+		return nil, newRefusedError(CodeInvalidClaims, "token: the claim in auth.jwt.roles_claim "+err.Error())
 	}
 	var roles []string
 	switch v := value.(type) {
+	case nil:
 	case string:
-		roles = strings.FieldsFunc(v, func(r rune) bool { return r == ' ' })
+		switch {
+		case v == "":
+		case cfg.RolesClaim == "scope" || cfg.RolesClaim == "scp" || cfg.SpacesInRoles == "split": // RFC 8693, 4.2
+			roles = strings.FieldsFunc(v, func(r rune) bool { return r == ' ' })
+		case cfg.SpacesInRoles == "keep" || !strings.Contains(v, " "):
+			roles = []string{v}
+		default:
+			return nil, newRefusedError(CodeInvalidClaims, "token: the roles claim is a string with spaces; "+
+				"set auth.jwt.spaces_in_roles to keep if that is one role, or to split if it is several")
+		}
 	case []any:
 		for _, element := range v {
 			role, ok := element.(string)
@@ -106,19 +134,53 @@ func (c claims) roles(claimName string) ([]string, error) {
 	return roles, nil
 }
 
-// lookup finds a claim by its exact name, or else by a dotted path: "realm_access.roles" is the member "roles" of
-// "realm_access".
-func (c claims) lookup(claimPath string) (any, bool) {
-	if value, ok := c[claimPath]; ok {
-		return value, true
+// lookup returns the claim at a path, or nil if there is none. "realm_access.roles" is the member "roles" of
+// "realm_access", and any dot may also be part of a name. The search visits each object of the token at most once.
+//
+// An error means that the token may have more values for the claim than lookup can return. Its text is a predicate,
+// such as "is incomplete".
+func (c claims) lookup(path string) (any, error) {
+	var found any
+	var notObjectErr error
+	for end := 1; end <= len(path); end++ {
+		if end < len(path) && path[end] != '.' {
+			continue
+		}
+		if c.isIncomplete(path[:end]) {
+			return nil, errIncompleteClaim
+		}
+		value, err := descend(c[path[:end]], path[end:])
+		switch {
+		case errors.Is(err, errPathWithoutObject): // Another reading of the path may still find the claim.
+			notObjectErr = err
+		case err != nil:
+			return nil, err
+		case found == nil:
+			found = value
+		case value != nil && !reflect.DeepEqual(value, found):
+			return nil, errAmbiguousClaim
+		}
 	}
-	name, remainingPath, ok := strings.Cut(claimPath, ".")
-	if !ok {
-		return nil, false
+	if found == nil {
+		return nil, notObjectErr
 	}
-	nestedClaims, ok := c[name].(map[string]any)
-	if !ok {
-		return nil, false
+	return found, nil
+}
+
+// descend returns what the rest of a path selects in value. The rest is empty or starts with a dot.
+func descend(value any, rest string) (any, error) {
+	if value == nil || rest == "" {
+		return value, nil
 	}
-	return claims(nestedClaims).lookup(remainingPath)
+	if object, isObject := value.(map[string]any); isObject {
+		return claims(object).lookup(rest[1:])
+	}
+	return nil, errPathWithoutObject
+}
+
+// isIncomplete reports whether the issuer says that the named claim has values outside the token, as an aggregated or
+// distributed claim (OpenID Connect Core, 5.6.2) or with the hasgroups claim of Entra ID.
+func (c claims) isIncomplete(name string) bool {
+	sources, _ := c["_claim_names"].(map[string]any)
+	return sources[name] != nil || name == "groups" && (c["hasgroups"] == true || c["hasgroups"] == "true")
 }

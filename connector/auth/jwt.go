@@ -1,14 +1,13 @@
 package auth
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
-	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -79,7 +78,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Iden
 	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
 		return Identity{}, withName(newRefusedError(CodeInvalidClaims, "token expires later than max_token_lifetime allows"), name)
 	}
-	roles, err := claims.roles(v.cfg.RolesClaim)
+	roles, err := claims.roles(v.cfg)
 	if err := cmp.Or(nameErr, v.checkUnlistedAudience(claims), err); err != nil {
 		return Identity{}, withName(err, name)
 	}
@@ -236,34 +235,20 @@ func checkTokenFormat(rawToken string) (tokenHeader, error) {
 // token.
 func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
-// decodeJSONSegment decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
-func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
+// decodeJSONSegment decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4), also in
+// nested objects, where a second member could hide roles.
+func decodeJSONSegment(segment string) (map[string]jsontext.Value, error) {
 	malformedErr := newRefusedError(CodeMalformedToken, "token: malformed")
 	jsonText, err := base64.RawURLEncoding.Strict().DecodeString(segment)
 	if err != nil || !utf8.Valid(jsonText) {
 		return nil, malformedErr
 	}
-	dec := json.NewDecoder(bytes.NewReader(jsonText))
-	if firstToken, err := dec.Token(); err != nil || firstToken != json.Delim('{') {
-		return nil, malformedErr
-	}
-	jsonMembers := make(map[string]json.RawMessage)
-	for dec.More() {
-		name, err := dec.Token()
-		key, ok := name.(string)
-		var value json.RawMessage
-		if err != nil || !ok || dec.Decode(&value) != nil {
-			return nil, malformedErr
-		}
-		if _, isDuplicate := jsonMembers[key]; isDuplicate {
-			return nil, newRefusedError(CodeMalformedToken, "token: duplicate JSON field")
-		}
-		jsonMembers[key] = value
-	}
-	if _, err := dec.Token(); err != nil {
-		return nil, malformedErr
-	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
+	var jsonMembers map[string]jsontext.Value
+	// The option admits an escaped half of a surrogate pair, which a truncated display name can contain.
+	switch err := json.Unmarshal(jsonText, &jsonMembers, jsontext.AllowInvalidUTF8(true)); {
+	case errors.Is(err, jsontext.ErrDuplicateName):
+		return nil, newRefusedError(CodeMalformedToken, "token: duplicate JSON field")
+	case err != nil || jsonMembers == nil:
 		return nil, malformedErr
 	}
 	return jsonMembers, nil
@@ -271,7 +256,7 @@ func decodeJSONSegment(segment string) (map[string]json.RawMessage, error) {
 
 // checkHeader returns the algorithm and the key ID from a token's header. It returns an error if the algorithm is
 // unsupported or the token is not an ordinary signed JWT, for example an encrypted, compressed or nested token.
-func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
+func checkHeader(headerFields map[string]jsontext.Value) (tokenHeader, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
 		if _, ok := headerFields[name]; ok {
 			return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: unsupported header field "+name)
@@ -290,7 +275,7 @@ func checkHeader(headerFields map[string]json.RawMessage) (tokenHeader, error) {
 	// The typ header must be absent or name a JWT or an access token. Other types, such as logout tokens, must not be
 	// usable for logging in (RFC 8725, 3.11).
 	switch strings.TrimPrefix(strings.ToLower(typ), "application/") {
-	case "", "jwt", "at+jwt":
+	case "", "jwt", "at+jwt", "jose": // SPIFFE allows JOSE.
 	default:
 		return tokenHeader{}, newRefusedError(CodeMalformedToken, "token: unsupported type (typ)")
 	}
@@ -305,7 +290,7 @@ const maxUnixTime = 253402300799
 
 // checkTimeClaims returns an error if the exp, nbf or iat claim is not a number or is out of range. Without this check,
 // the JWT library would convert such a value to an arbitrary time.
-func checkTimeClaims(payload map[string]json.RawMessage) error {
+func checkTimeClaims(payload map[string]jsontext.Value) error {
 	for _, name := range []string{"exp", "nbf", "iat"} {
 		value, ok := payload[name]
 		if !ok {

@@ -82,6 +82,13 @@ func TestBorderlineTokensAreAccepted(t *testing.T) {
 	}
 }
 
+func TestTypeJOSEIsAccepted(t *testing.T) {
+	t.Parallel()
+	c := newFakeClock()
+	s := mustNewService(t, tokens.HMACConfig(), c)
+	requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()["HS256"], jsonFields{"typ": "JOSE"}, nil))
+}
+
 func TestTokenCanBeReused(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -149,7 +156,6 @@ func TestClaims(t *testing.T) {
 		{"roles", jsonFields{"client_id": "b"}, "alice", "", false},
 		{"roles", jsonFields{"client_id": "b", "sub": nil}, "b", "", false},
 		{"roles", jsonFields{"ClientID": json.RawMessage("null")}, "alice", "", false},
-		{"roles", jsonFields{"roles": "one two  three"}, "alice", "one|two|three", false},
 		{"roles", jsonFields{"roles": ""}, "alice", "", false},
 		{"roles", jsonFields{"roles": []string{"with blank", "b"}}, "alice", "with blank|b", false},
 		{"roles", jsonFields{"roles": []string{}}, "alice", "", false},
@@ -161,7 +167,6 @@ func TestClaims(t *testing.T) {
 		{"", jsonFields{"": []string{"a"}, "roles": []string{"b"}}, "alice", "", false},
 		{"realm_access.roles", jsonFields{"realm_access": jsonFields{"roles": []string{"a"}}}, "alice", "a", false},
 		{"https://x.example/roles", jsonFields{"https://x.example/roles": []string{"a"}}, "alice", "a", false},
-		{"realm_access.roles", jsonFields{"realm_access.roles": "exact", "realm_access": jsonFields{"roles": "path"}}, "alice", "exact", false},
 	} {
 		cfg.JWT.RolesClaim = tt.rolesClaim
 		s := mustNewService(t, cfg, c)

@@ -44,6 +44,7 @@ func DefaultAuth() Auth {
 		MaxTokenLifetime: 24 * time.Hour,
 		ClientIDClaims:   []string{"ClientID", "sub", "client_id"},
 		RolesClaim:       "roles",
+		SpacesInRoles:    "refuse",
 	}, LDAP: LDAP{
 		NameAttribute: "uid",
 		GroupFilter:   "(member={dn})",
@@ -79,6 +80,10 @@ type JWT struct {
 	// RolesClaim is the name of the claim that lists the client's roles. For a nested claim, use a path such as
 	// realm_access.roles. If the setting is empty, natstomp reads no roles from JWTs. Default roles.
 	RolesClaim string `yaml:"roles_claim"`
+	// SpacesInRoles says what a roles claim means that is one string with spaces, such as "Printer Admins": one role
+	// ("keep") or one role for each word ("split"). With "refuse", such a JWT cannot log in. The claims "scope" and
+	// "scp" are always split. Default refuse.
+	SpacesInRoles string `yaml:"spaces_in_roles"`
 	// Cookie is the name of a cookie in which a browser can send the JWT when it opens a WebSocket. If the setting is
 	// empty, natstomp ignores cookies. You cannot use this setting if listeners.ws.origins contains *.
 	Cookie string `yaml:"cookie"`

@@ -27,6 +27,7 @@ func (v *validator) checkAuth(a config.Auth) {
 	v.checkJWKS(jwt.JWKS)
 	checkMin(v, "auth.jwt.leeway", jwt.Leeway, 0, "")
 	checkMin(v, "auth.jwt.max_token_lifetime", jwt.MaxTokenLifetime, 0, "0 means no limit")
+	v.checkOneOf("auth.jwt.spaces_in_roles", jwt.SpacesInRoles, "refuse", "keep", "split")
 	if len(jwt.ClientIDClaims) == 0 {
 		v.addError("auth.jwt.client_id_claims", "", "must not be empty", "list the claims that can hold the user's name, such as sub")
 	}

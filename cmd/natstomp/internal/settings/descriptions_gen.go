@@ -53,6 +53,7 @@ var descriptions = map[string]string{
 	"auth.jwt.max_token_lifetime":     "The maximum remaining lifetime of a JWT. natstomp rejects a JWT that expires further in the future. 0 means no limit.",
 	"auth.jwt.client_id_claims":       "The claims that can hold the user's name. natstomp uses the first listed claim that the JWT contains. If a change gives a user another name, the durable subscriptions and their messages stay with the old name.",
 	"auth.jwt.roles_claim":            "The name of the claim that lists the client's roles. For a nested claim, use a path such as realm_access.roles. If the setting is empty, natstomp reads no roles from JWTs.",
+	"auth.jwt.spaces_in_roles":        "Says what a roles claim means that is one string with spaces, such as \"Printer Admins\": one role (\"keep\") or one role for each word (\"split\"). With \"refuse\", such a JWT cannot log in. The claims \"scope\" and \"scp\" are always split.",
 	"auth.jwt.cookie":                 "The name of a cookie in which a browser can send the JWT when it opens a WebSocket. If the setting is empty, natstomp ignores cookies. You cannot use this setting if listeners.ws.origins contains *.",
 	"auth.ldap.url":                   "The address of the directory, such as ldaps://ldap.example.com. The connection is always encrypted: with the scheme ldap, natstomp uses StartTLS.",
 	"auth.ldap.ca_file":               "The path of a PEM file with the CA certificates that verify the directory's certificate. If the setting is empty, natstomp uses the system's CAs.",

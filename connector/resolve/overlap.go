@@ -21,11 +21,19 @@ func deadLetterSources(q *config.Queues, hosts []router.Host) map[string][]route
 		if q.DeadLetterQueue != "" {
 			sources[host.Channel(q.DeadLetterQueue)] = exchange.DeadLetterSources(host.Channel(">"))
 		}
-		for _, setting := range q.Settings {
-			if target := host.Channel(setting.DeadLetterQueue); target != "" && appliesInHost(setting.Queue, host) {
-				source := router.Route{Pattern: router.Queues, Channel: host.Channel(widenWildcards(router.LocalName(setting.Queue)))}
-				sources[target] = append(sources[target], source)
-			}
+	}
+	for _, setting := range q.Settings {
+		if setting.DeadLetterQueue == "" {
+			continue
+		}
+		hostsOfEntry := hosts
+		if host := router.HostOf(setting.Queue); host != "" {
+			hostsOfEntry = []router.Host{host}
+		}
+		for _, host := range hostsOfEntry {
+			source := router.Route{Pattern: router.Queues, Channel: host.Channel(widenWildcards(router.LocalName(setting.Queue)))}
+			target := host.Channel(setting.DeadLetterQueue)
+			sources[target] = append(sources[target], source)
 		}
 	}
 	return sources

@@ -106,13 +106,13 @@ func (v *validator) checkQueues(c ValidationInput) {
 	checkMin(v, "queues.session_max_length", q.SessionMaxLength, 1, "this limit cannot be disabled")
 	v.checkOneOf("queues.session_overflow", q.SessionOverflow, "reject-publish", "drop-head")
 	checkMin(v, "queues.session_max_bytes", q.SessionMaxBytes, minSessionMaxBytes, "this limit cannot be disabled")
-	var patterns []string // of the valid entries so far
+	var patterns PatternIndex[string] // of the valid entries so far
 	checkList(v, "queues.settings", q.Settings, func(s config.QueueSetting) string { return s.Queue }, func(path string, s config.QueueSetting) {
 		errorCount := len(v.errs)
 		v.checkQueuePattern(path+".queue", s.Queue)
 		if len(v.errs) == errorCount {
-			v.checkCanMatch(path+".queue", s.Queue, patterns)
-			patterns = append(patterns, s.Queue)
+			v.checkCanMatch(path+".queue", s.Queue, &patterns)
+			patterns.Add(s.Queue, s.Queue)
 		}
 		v.checkQueueEntry(path, withoutNone(s), c.Limits.Body)
 	})

@@ -44,9 +44,7 @@ func (t *translation) translateActiveMQ() {
 	}
 	t.restrictAliases()
 	t.restrictDerivedQueues(t.hasDefaultVirtualTopics())
-	for _, name := range deadLetterQueues {
-		t.nameDeadLetterQueue(name)
-	}
+	t.nameDeadLetterQueues(deadLetterQueues)
 }
 
 // expandPlaceholders replaces ${name} in the broker's attributes with the values in credentials.properties.
@@ -123,9 +121,9 @@ func (t *translation) translatePolicyEntries() []string {
 		entries = append(entries, entry{n, ">", ">"})
 	}
 	deadLetterQueues, hasTarget := []string{"ActiveMQ.DLQ"}, map[*node]bool{}
-	var patterns []string // of the entries so far
+	var patterns resolve.PatternIndex[string] // of the entries so far
 	for _, e := range entries {
-		if !slices.Contains(patterns, e.pattern) && resolve.HidingPatterns(e.pattern, patterns) != nil {
+		if !t.isListed["queues.settings"+e.pattern] && resolve.HidingPatterns(e.pattern, &patterns) != nil {
 			t.reportSetting(e.node, "This is left out for "+e.pattern+", because more specific entries match all its queues.")
 			continue
 		}
@@ -143,7 +141,7 @@ func (t *translation) translatePolicyEntries() []string {
 		if !t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) {
 			continue
 		}
-		patterns = append(patterns, e.pattern)
+		patterns.Add(e.pattern, e.pattern)
 		if item["dead_letter_queue"] != nil {
 			deadLetterQueues, hasTarget[e.node] = append(deadLetterQueues, target), true
 		}

@@ -7,8 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/natstomp/natstomp/router"
 )
 
 // harmlessPlugins matches the plugins that have no effect on logins and permissions.
@@ -68,6 +66,7 @@ func (t *translation) translateLogins(plugin *node) {
 	switch {
 	case plugin == nil:
 	case plugin.name == "simpleAuthenticationPlugin":
+		t.limitPasswords(plugin.all("users", "authenticationUser"))
 		for _, n := range plugin.find("users").all("authenticationUser") {
 			t.addActiveMQUser(n, n.take("username"), n.take("password"), splitList(n.take("groups")))
 		}
@@ -139,12 +138,9 @@ func (t *translation) translateJAAS(plugin *node) {
 		t.reportAccess(plugin, "No user is translated. Give the command both the users file and the groups file.")
 		return
 	}
-	groupsByUser, members := map[string][]string{}, map[string]*node{}
+	groupsByUser := map[string][]string{}
 	for _, group := range groups.use().children {
-		members[group.name] = group.use()
-	}
-	for _, group := range groups.children {
-		for name := range strings.SplitSeq(members[group.name].value, ",") { // ActiveMQ keeps the spaces around a name.
+		for name := range strings.SplitSeq(group.use().value, ",") { // ActiveMQ keeps the spaces around a name.
 			if name != strings.TrimSpace(name) {
 				t.reportAccess(group, "As in ActiveMQ, a name with spaces around it does not count as a member of the group.")
 			} else if !slices.Contains(groupsByUser[name], group.name) {
@@ -152,6 +148,7 @@ func (t *translation) translateJAAS(plugin *node) {
 			}
 		}
 	}
+	t.limitPasswords(users.children)
 	for _, n := range users.use().children {
 		t.addActiveMQUser(n.use(), n.name, n.value, groupsByUser[n.name])
 	}
@@ -223,14 +220,13 @@ func (t *translation) restrictAliases() {
 			}
 			for _, name := range splitList(cmp.Or(n.value, n.peek("physicalName"), n.peek("name"))) {
 				channel := t.parse("", "/queue/"+name)
-				if channel == name || channel == "" {
+				if channel == name || channel == "" || t.err != nil {
 					continue
 				}
 				t.reportAccess(cmp.Or(n.find("physicalName"), n).parent, "In natstomp, the destination is called "+channel+", and the rules for that name apply.")
 				name = strings.Join(strings.FieldsFunc(name, func(c rune) bool { return c == '.' }), ".")
-				for _, rule := range t.policy.rules {
-					if rule.effect == allow && rule.resource == r[1] && router.Covers(rule.channel, channel) &&
-						!t.policy.allows(rule.subject, r[1], name, rule.action) {
+				for _, rule := range t.policy.covering(scope{resource: r[1]}, channel) {
+					if !t.policy.allows(rule.subject, r[1], name, rule.action) {
 						t.restrict(rule, channel, "In ActiveMQ, the entry does not match the name "+name+".")
 					}
 				}

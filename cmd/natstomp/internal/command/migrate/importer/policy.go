@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
@@ -44,17 +44,49 @@ type policy struct {
 	origins   map[rule]*node
 	bySubject map[string][]rule
 	attempts  int // the number of calls of addRule
+	// allowRules has each allow rule twice: under its full scope, and under its resource alone.
+	allowRules map[scope]resolve.PatternIndex[rule]
+	validator  *authz.Authorizer
+}
+
+// scope is a key of policy.allowRules.
+type scope struct {
+	subject, resource, action string
+}
+
+func newPolicy() (policy, error) {
+	validator, err := authz.New(authz.Config{})
+	return policy{
+		origins: map[rule]*node{}, bySubject: map[string][]rule{}, allowRules: map[scope]resolve.PatternIndex[rule]{},
+		validator: validator,
+	}, err
+}
+
+func (p *policy) add(n *node, r rule) {
+	p.rules = append(p.rules, r)
+	p.origins[r] = n
+	p.bySubject[r.subject] = append(p.bySubject[r.subject], r)
+	if r.effect == deny {
+		return
+	}
+	for _, s := range []scope{{r.subject, r.resource, r.action}, {resource: r.resource}} {
+		index := p.allowRules[s]
+		index.Add(r, r.channel)
+		p.allowRules[s] = index
+	}
 }
 
 // allows reports whether one allow rule of the subject covers the channel.
 func (p *policy) allows(subject, resource, channel, action string) bool {
-	return slices.ContainsFunc(p.bySubject[subject], func(r rule) bool {
-		return r.effect == allow && r.resource == resource && r.action == action && r.covers(channel)
-	})
+	return len(p.covering(scope{subject, resource, action}, channel)) > 0
 }
 
-func (r rule) covers(channel string) bool {
-	return router.HostOf(r.channel) == router.HostOf(channel) && router.Covers(r.channel, channel)
+// covering returns the allow rules of a scope that cover the channel.
+func (p *policy) covering(s scope, channel string) []rule {
+	index := p.allowRules[s]
+	return slices.DeleteFunc(index.Candidates(channel), func(r rule) bool {
+		return router.HostOf(r.channel) != router.HostOf(channel) || !router.Covers(r.channel, channel)
+	})
 }
 
 // addRule adds a rule that was made from n. It reports n instead if natstomp refuses the rule, or would read a name in
@@ -66,14 +98,22 @@ func (t *translation) addRule(n *node, r rule) {
 	case exists || t.err != nil:
 	case p.attempts > maxRules:
 		t.err = fmt.Errorf("the policy would have more than %d rules", maxRules)
-	case !strings.ContainsAny(r.subject+r.channel, "\r\n") && !strings.Contains(r.channel, "{sub}") &&
-		resolve.CheckPolicy(config.Authz{}, "", []byte(r.String())) == nil:
-		p.rules, p.origins[r], p.bySubject[r.subject] = append(p.rules, r), n, append(p.bySubject[r.subject], r)
+	case p.canExpress(r):
+		p.add(n, r)
 	case r.effect == deny:
 		t.err = errors.New(n.describe() + ": a policy cannot express the limits of this permission")
 	default:
 		t.reportAccess(n, fmt.Sprintf("A policy cannot express %.200q for %.200q, so it is not granted.", r.channel, r.subject))
 	}
+}
+
+// canExpress reports whether natstomp accepts the rule. Loading a policy is slow, so it does that once for each subject.
+func (p *policy) canExpress(r rule) bool {
+	if strings.ContainsAny(r.subject, "\r\n") || strings.Contains(r.channel, "{sub}") ||
+		authz.CheckChannel(authz.Read, r.channel) != nil {
+		return false
+	}
+	return p.bySubject[r.subject] != nil || p.validator.Load("", []byte(r.String())) == nil
 }
 
 // restrict denies a channel that the allow rule r reaches in natstomp but not on the old broker.
@@ -112,18 +152,25 @@ func (t *translation) restrictDerivedQueues(hasVirtualTopics bool) {
 	}
 }
 
-// nameDeadLetterQueue gives each reader of a shared dead-letter queue the rule without wildcards that it needs.
-func (t *translation) nameDeadLetterQueue(channel string) {
-	for _, r := range t.policy.rules {
-		if r.resource != queues || r.action != read || r.effect != allow || !r.covers(channel) {
+// nameDeadLetterQueues gives each reader of a shared dead-letter queue the rule without wildcards that it needs.
+func (t *translation) nameDeadLetterQueues(channels []string) {
+	isDone := map[string]bool{}
+	for _, channel := range channels {
+		if isDone[channel] || t.err != nil {
 			continue
 		}
-		subjects := []string{r.subject}
-		if r.subject == "*" {
-			subjects = slices.Sorted(maps.Keys(t.users))
-		}
-		for _, subject := range subjects {
-			t.addRule(t.policy.origins[r], rule{subject, queues, channel, read, allow})
+		isDone[channel] = true
+		for _, r := range t.policy.covering(scope{resource: queues}, channel) {
+			if r.action != read {
+				continue
+			}
+			subjects := []string{r.subject}
+			if r.subject == "*" {
+				subjects = slices.Sorted(maps.Keys(t.users))
+			}
+			for _, subject := range subjects {
+				t.addRule(t.policy.origins[r], rule{subject, queues, channel, read, allow})
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -15,10 +16,13 @@ type virtualHost struct {
 	prefix    router.Host
 	queues    []*queue
 	exchanges []*exchange // amq.topic is first
-	policies  []queuePolicy
+	policies  resolve.PatternIndex[queuePolicy]
 	// These maps index the lists by RabbitMQ's names.
 	queuesByName    map[string]*queue
 	exchangesByName map[string]*exchange
+	// queueNames and exchangeNames are sorted for expression.filter.
+	queueNames, exchangeNames []string
+	internalExchangeNames     []string
 }
 
 type queue struct {
@@ -29,18 +33,25 @@ type queue struct {
 }
 
 type exchange struct {
-	*node             // nil for a built-in exchange
-	name, kind string // RabbitMQ's name and type
-	prefix     string // the start of the channels of its routing keys
-	isInternal bool
-	bindings   []*node
-	targets    []object // the bindings that natstomp gets
+	*node                // nil for a built-in exchange
+	name, kind    string // RabbitMQ's name and type
+	prefix        string // the start of the channels of its routing keys
+	isInternal    bool
+	bindings      []*node
+	targets       []bindingEntry // the bindings that natstomp gets
+	bindingsByKey resolve.PatternIndex[*node]
 }
 
 // exchangeEntry is an entry of destinations.exchanges.
 type exchangeEntry struct {
 	Name, Type string
-	Bindings   []object `yaml:",omitempty"`
+	Bindings   []bindingEntry `yaml:",omitempty"`
+}
+
+// bindingEntry is a config.ExchangeBinding that omits an empty key.
+type bindingEntry struct {
+	Key string `yaml:",omitempty"`
+	To  []string
 }
 
 type queuePolicy struct {
@@ -59,14 +70,17 @@ func (t *translation) translateRabbitMQ() {
 		t.set(n, object{"queues.ack_timeout": n.value + "ms"})
 	}
 	operatorPolicies := t.definitions.all("parameters", "value")
+	version := cmp.Or(t.definitions.peek("rabbitmq_version"), t.definitions.peek("rabbit_version"))
 	isDeadLetterQueue := map[string]bool{} // by the name without a host
 	// A settings entry without a host applies in all hosts, so the default host comes last.
 	ordered := slices.DeleteFunc(slices.Collect(maps.Values(hosts)), func(h *virtualHost) bool { return h == nil })
 	slices.SortFunc(ordered, func(a, b *virtualHost) int { return cmp.Compare(b.prefix, a.prefix) })
 	for _, h := range ordered {
+		slices.Sort(h.queueNames)
+		slices.Sort(h.exchangeNames)
 		t.translateExchanges(h)
 		for _, q := range h.queues {
-			isDeadLetterQueue[t.translateQueue(h, q, operatorPolicies)] = true
+			isDeadLetterQueue[t.translateQueue(h, q, operatorPolicies, version)] = true
 		}
 		if h.prefix != "" {
 			t.addToList(t.definitions, "queues.settings", h.prefix.Channel(">"), queueEntry{Queue: h.prefix.Channel(">")})
@@ -74,13 +88,15 @@ func (t *translation) translateRabbitMQ() {
 	}
 	t.translatePermissions(hosts, conf.find("stomp.default_topic_exchange"))
 	t.restrictDerivedQueues(false)
+	var deadLetterQueues []string
 	for _, h := range ordered {
 		for _, q := range h.queues {
 			if isDeadLetterQueue[router.LocalName(q.channel)] {
-				t.nameDeadLetterQueue(q.channel)
+				deadLetterQueues = append(deadLetterQueues, q.channel)
 			}
 		}
 	}
+	t.nameDeadLetterQueues(deadLetterQueues)
 }
 
 // readHosts groups the definitions by virtual host. A host whose name natstomp does not accept has the value nil.
@@ -128,6 +144,10 @@ func (t *translation) addExchange(h *virtualHost, x *exchange) {
 	default:
 		x.prefix = strings.TrimSuffix(channel, "x")
 		h.exchanges, h.exchangesByName[x.name] = append(h.exchanges, x), x
+		h.exchangeNames = append(h.exchangeNames, x.name)
+		if x.isInternal {
+			h.internalExchangeNames = append(h.internalExchangeNames, x.name)
+		}
 	}
 }
 
@@ -148,6 +168,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 			t.reportAccess(skip(n), unsupportedQueue)
 		default:
 			h.queues, h.queuesByName[q.Name] = append(h.queues, q), q
+			h.queueNames = append(h.queueNames, q.Name)
 		}
 	case "exchanges":
 		n.useChildren("durable", "arguments")
@@ -158,6 +179,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 		}
 		if x := h.exchangesByName[n.peek("source")]; x != nil {
 			x.bindings = append(x.bindings, n)
+			x.bindingsByKey.Add(n, n.peek("routing_key"))
 		} else {
 			t.reportSetting(skip(n), "The binding is left out, because its exchange is not in the definitions or was left out.")
 		}
@@ -165,7 +187,8 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 		priority, _ := strconv.Atoi(n.take("priority")) // The default is 0.
 		n.useChildren("name", "apply-to", "definition")
 		pattern := parseExpression(n.take("pattern"))
-		if h.policies = append(h.policies, queuePolicy{n, pattern, priority}); pattern.compiled == nil {
+		h.policies.Add(queuePolicy{n, pattern, priority}, pattern.prefixes...)
+		if pattern.compiled == nil {
 			t.reportSetting(skip(n), "The pattern of the policy cannot be translated.")
 		} else {
 			t.reportSetting(n, "A policy is applied only to the queues in the definitions. Use queues.settings for later queues.")
@@ -186,11 +209,11 @@ func (t *translation) translateExchanges(h *virtualHost) {
 					"(except amq.topic) to a translated queue, and its key cannot contain > or **.")
 				continue
 			}
-			binding := object{"to": []string{"/queue/" + router.LocalName(q.channel)}}
+			binding := bindingEntry{To: []string{"/queue/" + router.LocalName(q.channel)}}
 			if x.kind != "fanout" {
-				binding["key"] = cmp.Or(EscapeSlashes(key), router.EmptyToken)
+				binding.Key = cmp.Or(EscapeSlashes(key), router.EmptyToken)
 			}
-			if t.isValid(n, h.prefix, object{"destinations.exchanges": []exchangeEntry{{name, x.kind, []object{binding}}}}) {
+			if t.isAccepted(n, checkItem(h.prefix, "destinations.exchanges", exchangeEntry{name, x.kind, []bindingEntry{binding}})) {
 				x.targets = append(x.targets, binding)
 			}
 		}

@@ -49,7 +49,7 @@ func (a arguments) limit(key string) int64 {
 func (h *virtualHost) policiesFor(q *queue) (found []queuePolicy) {
 	kinds := []string{"", "all", "queues", cmp.Or(q.Type, "classic") + "_queues"}
 	best := -1 << 31
-	for _, p := range h.policies {
+	for _, p := range h.policies.Candidates(q.Name) {
 		isUnknown := p.pattern.compiled == nil || nonASCII.MatchString(q.Name) && !p.pattern.matches(q.Name)
 		if slices.Contains(kinds, p.peek("apply-to")) && (isUnknown || p.pattern.matches(q.Name)) {
 			if found = append(found, p); !isUnknown {
@@ -61,7 +61,7 @@ func (h *virtualHost) policiesFor(q *queue) (found []queuePolicy) {
 }
 
 // translateQueue declares a queue with its settings, and returns the name of its dead-letter queue or "".
-func (t *translation) translateQueue(h *virtualHost, q *queue, operatorPolicies []*node) string {
+func (t *translation) translateQueue(h *virtualHost, q *queue, operatorPolicies []*node, version string) string {
 	q.useChildren("durable", "type", "arguments") // Every queue of natstomp is durable.
 	if q.Type == "classic" {
 		q.take("arguments", "x-queue-type")
@@ -80,7 +80,7 @@ func (t *translation) translateQueue(h *virtualHost, q *queue, operatorPolicies 
 	if priority := a.limit("max-priority"); priority > 0 {
 		item["max_priority"] = priority
 	}
-	if redeliveries := t.deliveryLimit(q, a); redeliveries >= 0 && q.Type == "quorum" { // Other types ignore it.
+	if redeliveries := t.deliveryLimit(q, a, version); redeliveries >= 0 && q.Type == "quorum" { // Other types ignore it.
 		item["max_deliveries"] = redeliveries + 1
 	}
 	if timeout := a.limit("consumer-timeout"); timeout > 0 {
@@ -108,11 +108,10 @@ func (t *translation) translateQueue(h *virtualHost, q *queue, operatorPolicies 
 }
 
 // deliveryLimit returns the number of redeliveries after which RabbitMQ gives up on a message of q, or -1.
-func (t *translation) deliveryLimit(q *queue, a arguments) int64 {
+func (t *translation) deliveryLimit(q *queue, a arguments, version string) int64 {
 	if limit := a.limit("delivery-limit"); a.find("delivery-limit") != nil || q.Type != "quorum" {
 		return limit
 	}
-	version := cmp.Or(t.definitions.peek("rabbitmq_version"), t.definitions.peek("rabbit_version"))
 	major, _, _ := strings.Cut(version, ".")
 	number, err := strconv.Atoi(major)
 	if err != nil || a.mayBeSet("delivery-limit") {
@@ -160,7 +159,14 @@ func (h *virtualHost) deadLetterTarget(q *queue, a arguments) string {
 	key, isKeyKnown := cmp.Or(keyNode, &node{value: q.Name}).value, keyNode != nil || !q.isBound
 	var targets []*queue
 	if x := h.exchangesByName[name.peek()]; x != nil {
-		for _, n := range x.bindings {
+		bindings := x.bindings
+		if isKeyKnown && (x.kind == "direct" || x.kind == "topic") {
+			bindings = x.bindingsByKey.Candidates(key)
+		}
+		for _, n := range bindings {
+			if targets = slices.Compact(targets); len(targets) > 1 {
+				return ""
+			}
 			switch pattern := n.peek("routing_key"); {
 			case x.kind == "fanout", x.kind == "topic" && pattern == "#":
 				targets = append(targets, h.target(n))

@@ -33,6 +33,7 @@ func (t *translation) translateRabbitMQUsers(conf *node) {
 	for _, n := range t.definitions.all("permissions", "user") {
 		hasHost[n.value] = true
 	}
+	t.limitPasswords(t.definitions.all("users", "password"))
 	for _, n := range t.definitions.all("users") {
 		name, password := n.take("name"), n.take("password")
 		entry := auth.Entry{Name: name, Hash: "$rabbitmq$" + n.take("password_hash")}
@@ -128,7 +129,11 @@ func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicE
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(permissions)) {
+		if t.err != nil {
+			return
+		}
 		p := permissions[key]
+		delete(permissions, key) // Its compiled expressions take much memory.
 		if p.useChildren("user", "configure", read, write); p.host == nil || auth.CheckEntry(p.user, nil) != nil {
 			t.reportAccess(p.node, "The permission grants nothing, because natstomp does not accept the name of its user or virtual host.")
 			continue
@@ -145,7 +150,7 @@ func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicE
 		t.grantExchanges(p, write, hasDefaultTopics)
 		if canSubscribe {
 			t.grantExchanges(p, read, hasDefaultTopics)
-		} else if slices.ContainsFunc(p.host.exchanges, func(x *exchange) bool { return p.expressions[read].matches(x.name) }) {
+		} else if e := p.expressions[read]; e.matchesAll() || e.filter(p.host.exchangeNames) != nil {
 			t.reportAccess(p.node, "As in RabbitMQ, the user cannot subscribe to topics and exchanges. That requires "+
 				"configure, read and write for the queues stomp-subscription-*.")
 		}
@@ -153,10 +158,11 @@ func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicE
 }
 
 func (t *translation) grantQueues(p *permission) {
+	hasTargets := func(name string) bool { return p.host.exchangesByName[name].targets != nil }
 	// A SEND to a queue goes through the default exchange. RabbitMQ does not check the name of the queue.
 	if p.expressions[write].matches("amq.default") {
 		t.addRule(p.node, rule{p.user, queues, p.host.prefix.Channel(">"), write, allow})
-	} else if slices.ContainsFunc(p.host.exchanges, func(x *exchange) bool { return x.targets != nil && p.expressions[write].matches(x.name) }) {
+	} else if slices.ContainsFunc(p.expressions[write].filter(p.host.exchangeNames), hasTargets) {
 		t.reportAccess(p.node, "The user cannot send to queues through exchanges. natstomp also requires write for those "+
 			"queues, which would let the user send to them directly. Add such rules if that is acceptable.")
 	}
@@ -166,9 +172,11 @@ func (t *translation) grantQueues(p *permission) {
 			t.addRule(p.node, rule{p.user, queues, p.host.prefix.Channel(pattern), read, allow})
 		}
 	}
-	for _, q := range p.host.queues {
-		if e.matches(q.Name) && !t.policy.allows(p.user, queues, q.channel, read) {
-			t.addRule(p.node, rule{p.user, queues, q.channel, read, allow})
+	if !e.matchesAll() {
+		for _, name := range e.filter(p.host.queueNames) {
+			if channel := p.host.queuesByName[name].channel; !t.policy.allows(p.user, queues, channel, read) {
+				t.addRule(p.node, rule{p.user, queues, channel, read, allow})
+			}
 		}
 	}
 	if !e.isExact && e.compiled != nil {
@@ -187,24 +195,40 @@ func (t *translation) grantQueues(p *permission) {
 func (t *translation) grantExchanges(p *permission, action string, hasDefaultTopics bool) {
 	const reason = "In natstomp, a rule for all topics also covers all exchanges. Denying an exchange also denies /topic/#."
 	e, allExchanges := p.expressions[action], p.host.prefix.Channel("stomp.exchange.>")
+	topic := p.host.exchanges[0]
 	var wideRule *rule
-	for i, x := range p.host.exchanges {
+	if hasDefaultTopics && e.matches(topic.name) {
+		for _, key := range t.allowedKeys(p, topic, action) {
+			r := rule{p.user, topics, topic.prefix + key, action, allow}
+			if t.addRule(p.node, r); t.policy.origins[r] != nil && router.Overlap(r.channel, allExchanges) {
+				wideRule = &r
+			}
+		}
+	}
+	var names []string
+	switch {
+	case wideRule != nil && !e.matchesAll():
+		t.restrict(*wideRule, allExchanges, reason)
+	case t.policy.allows(p.user, topics, allExchanges, action): // Only the exceptions need rules.
+		names = slices.Concat(slices.Sorted(maps.Keys(p.topics)), p.host.internalExchangeNames)
+	default:
+		names = e.filter(p.host.exchangeNames)
+	}
+	for _, name := range names {
+		x := p.host.exchangesByName[name]
+		if x == nil || x == topic {
+			continue
+		}
 		var keys []string
-		if e.matches(x.name) && (action == read || !x.isInternal) && (i > 0 || hasDefaultTopics) {
+		if action == read || !x.isInternal {
 			keys = t.allowedKeys(p, x, action)
 		}
 		switch {
-		case wideRule != nil && !slices.Contains(e.patterns, ">"):
-			t.restrict(*wideRule, allExchanges, reason)
-			return
 		case wideRule != nil && !slices.Contains(keys, ">"):
 			t.restrict(*wideRule, x.prefix+">", reason)
 		case !t.policy.allows(p.user, topics, x.prefix+">", action):
 			for _, key := range keys {
-				r := rule{p.user, topics, x.prefix + key, action, allow}
-				if t.addRule(p.node, r); i == 0 && t.policy.origins[r] != nil && router.Overlap(r.channel, allExchanges) {
-					wideRule = &r
-				}
+				t.addRule(p.node, rule{p.user, topics, x.prefix + key, action, allow})
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // writeFiles writes pairs of a name and a content to a new directory, and returns the paths.
-func writeFiles(t *testing.T, namesAndContents ...string) (paths []string) {
+func writeFiles(t testing.TB, namesAndContents ...string) (paths []string) {
 	t.Helper()
 	dir := t.TempDir()
 	for pair := range slices.Chunk(namesAndContents, 2) {

@@ -13,6 +13,7 @@ import (
 type expression struct {
 	compiled *regexp.Regexp // nil if Go cannot read the expression as RabbitMQ does
 	patterns []string       // channel patterns without a host; they cover only names that the expression matches
+	prefixes []string       // each name that the expression may match starts with one of them
 	isExact  bool           // the patterns cover every name that the expression matches
 }
 
@@ -23,6 +24,8 @@ const maxAlternatives, maxExpressionLength = 128, 4096
 
 var (
 	nonASCII = regexp.MustCompile(`[^ -~]`)
+	// anchoredText matches the literal text that follows "^" at the start, or else the empty text.
+	anchoredText = regexp.MustCompile("^(?:\x01([^\x00-\x1f]*))?")
 	// simpleAlternative matches a literal text, optionally with anchors or ".*" at its ends.
 	simpleAlternative = regexp.MustCompile("^(\x01*)(\x03*)([^\x00-\x1f*>%]*)(\x03*)(\x02*)$")
 )
@@ -31,11 +34,12 @@ func parseExpression(text string) expression {
 	tree, err := syntax.Parse(text, syntax.Perl)
 	// RabbitMQ matches bytes and Go matches characters, so the two agree only on ASCII.
 	if err != nil || nonASCII.MatchString(text) || len(text) > maxExpressionLength {
-		return expression{}
+		return expression{prefixes: []string{""}}
 	}
 	e := expression{isExact: true}
 	e.compiled, _ = regexp.Compile(text) // It cannot fail, because syntax.Parse accepted the text.
 	for _, alternative := range expand(tree) {
+		e.prefixes = append(e.prefixes, anchoredText.FindStringSubmatch(alternative)[1])
 		m := simpleAlternative.FindStringSubmatch(alternative)
 		if m == nil || strings.HasPrefix(m[3], "@") {
 			e.isExact = false
@@ -44,8 +48,9 @@ func parseExpression(text string) expression {
 		name, hasStart, hasEnd := EscapeSlashes(m[3]), m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""
 		switch {
 		case name == "" && hasStart && hasEnd:
+			e.prefixes = e.prefixes[:len(e.prefixes)-1]
 		case name == "":
-			return expression{e.compiled, []string{">"}, true}
+			return expression{e.compiled, []string{">"}, []string{""}, true}
 		case hasEnd:
 			e.patterns, e.isExact = append(e.patterns, name), e.isExact && hasStart
 		case strings.HasSuffix(name, "."):
@@ -54,6 +59,8 @@ func parseExpression(text string) expression {
 			e.patterns, e.isExact = append(e.patterns, name, name+".>"), e.isExact && strings.HasPrefix(name, SubscriptionPrefix)
 		}
 	}
+	slices.Sort(e.prefixes)
+	e.prefixes = slices.Compact(e.prefixes)
 	return e
 }
 
@@ -116,6 +123,23 @@ func (e *expression) matches(name string) bool {
 		return e.compiled.MatchString(name)
 	}
 	return router.AnyCovers(e.patterns, EscapeSlashes(name))
+}
+
+// matchesAll reports whether the expression matches every name.
+func (e *expression) matchesAll() bool { return slices.Contains(e.patterns, ">") }
+
+// filter returns those of the sorted names that RabbitMQ is certain to match.
+func (e *expression) filter(names []string) (found []string) {
+	for _, prefix := range e.prefixes {
+		i, _ := slices.BinarySearch(names, prefix)
+		for ; i < len(names) && strings.HasPrefix(names[i], prefix) && e.compiled != nil; i++ {
+			if e.matches(names[i]) {
+				found = append(found, names[i])
+			}
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
 }
 
 // EscapeSlashes returns a name as the STOMP clients of RabbitMQ write it. natstomp keeps that spelling.

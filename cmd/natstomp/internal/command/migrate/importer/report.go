@@ -26,8 +26,10 @@ func (s *section) add(n *node, reason string) {
 	if !isKnown {
 		s.reasons = append(s.reasons, reason)
 	}
-	if n != nil && (len(places) == 0 || places[len(places)-1] != n.describe()) {
-		places = append(places, n.use().describe())
+	if n != nil {
+		if place := n.use().describe(); len(places) == 0 || places[len(places)-1] != place {
+			places = append(places, place)
+		}
 	}
 	s.placesByReason[reason] = places
 }

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
@@ -43,14 +44,13 @@ type queueEntry struct {
 // translation collects the result for one broker.
 type translation struct {
 	*input
-	router          *router.Router
-	config          object // the settings by path, such as "queues.declare"
-	isListed        map[string]bool
-	users           map[string]auth.Entry
-	hashedPasswords int
-	policy          policy
-	isOpen          bool  // clients need no login
-	err             error // a reason to write no files at all
+	router   *router.Router
+	config   object // the settings by path, such as "queues.declare"
+	isListed map[string]bool
+	users    map[string]auth.Entry
+	policy   policy
+	isOpen   bool  // clients need no login
+	err      error // a reason to write no files at all
 }
 
 // Translate reads an activemq.xml or RabbitMQ's definitions, and the files that belong to them. It returns the contents
@@ -61,7 +61,9 @@ func Translate(paths []string, dir string) (map[string][]byte, error) {
 		return nil, err
 	}
 	t := &translation{input: in, config: object{}, isListed: map[string]bool{}, users: map[string]auth.Entry{}}
-	t.policy = policy{origins: map[rule]*node{}, bySubject: map[string][]rule{}}
+	if t.policy, err = newPolicy(); err != nil {
+		return nil, err
+	}
 	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
 		return nil, err
 	}
@@ -100,12 +102,17 @@ func formatConfig(settingsByPath object) ([]byte, error) {
 	return yaml.Dump(root, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
 }
 
-// isValid reports whether natstomp accepts the settings, which may name the given host. If not, it reports n.
-func (t *translation) isValid(n *node, host router.Host, settingsByPath object) bool {
-	trial := object{"allow_insecure": true}
-	if host != "" {
-		trial["destinations.hosts"] = []string{host.Name()}
+// isAccepted reports n if err, the result of validating its settings, is not nil.
+func (t *translation) isAccepted(n *node, err error) bool {
+	if err != nil {
+		t.reportSetting(n, "This is left out, because natstomp rejects the translated setting: "+err.Error())
 	}
+	return err == nil
+}
+
+// set adds the settings that were translated from n, if all of them are valid.
+func (t *translation) set(n *node, settingsByPath object) {
+	trial := object{"allow_insecure": true}
 	for path, value := range t.config {
 		if strings.HasPrefix(path, "listeners.") { // Two listeners can conflict.
 			trial[path] = value
@@ -116,17 +123,38 @@ func (t *translation) isValid(n *node, host router.Host, settingsByPath object) 
 	if err == nil {
 		err = settings.Check(text)
 	}
-	if err != nil {
-		t.reportSetting(n, "This is left out, because natstomp rejects the translated setting: "+err.Error())
-	}
-	return err == nil
-}
-
-// set adds the settings that were translated from n, if all of them are valid.
-func (t *translation) set(n *node, settingsByPath object) {
-	if t.isValid(n.use(), "", settingsByPath) {
+	if t.isAccepted(n.use(), err) {
 		maps.Copy(t.config, settingsByPath)
 	}
+}
+
+// checkItem validates one item of the list at path, which may name the given host. Lists can have thousands of items,
+// so it does not load a configuration file as set does.
+func checkItem(host router.Host, path string, item any) error {
+	c := connector.DefaultConfig()
+	if host != "" {
+		c.Destinations.Hosts = []string{host.Name()}
+	}
+	switch item := item.(type) {
+	case string:
+		if path == "destinations.hosts" {
+			c.Destinations.Hosts = []string{item}
+		} else {
+			c.Queues.Declare = []string{item}
+		}
+	case exchangeEntry:
+		x := config.Exchange{Name: item.Name, Type: item.Type}
+		for _, b := range item.Bindings {
+			x.Bindings = append(x.Bindings, config.ExchangeBinding(b))
+		}
+		c.Destinations.Exchanges = []config.Exchange{x}
+	case queueEntry:
+		text, err := yaml.Dump([]queueEntry{item})
+		if err = errors.Join(err, yaml.Load(text, &c.Queues.Settings)); err != nil {
+			return err
+		}
+	}
+	return c.Validate()
 }
 
 // addToList appends a valid item to the list at path, unless the list has an item with that name.
@@ -135,7 +163,7 @@ func (t *translation) addToList(n *node, path, name string, item any) bool {
 		t.reportSetting(n, "This is left out for "+name+", because "+path+" already has an entry with that name.")
 		return false
 	}
-	if !t.isValid(n.use(), router.HostOf(name), object{path: []any{item}}) {
+	if !t.isAccepted(n.use(), checkItem(router.HostOf(name), path, item)) {
 		return false
 	}
 	list, _ := t.config[path].([]any)
@@ -152,10 +180,16 @@ func (t *translation) parse(host router.Host, destination string) string {
 	return route.Channel
 }
 
+// limitPasswords refuses the translation if hashing the passwords of the users would take too long.
+func (t *translation) limitPasswords(users []*node) {
+	if len(users) > maxHashedPasswords {
+		t.err = fmt.Errorf("more than %d users have a password without a hash", maxHashedPasswords)
+	}
+}
+
 // addUser hashes a password, and adds the user that n defines.
 func (t *translation) addUser(n *node, name, password string, roles []string) {
-	if t.hashedPasswords++; t.hashedPasswords > maxHashedPasswords {
-		t.err = fmt.Errorf("more than %d users have a password without a hash", maxHashedPasswords)
+	if t.err != nil {
 		return
 	}
 	entry, err := auth.NewEntry(name, password, roles)

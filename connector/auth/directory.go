@@ -50,7 +50,7 @@ type cachedIdentity struct {
 }
 
 func newDirectory(cfg config.LDAP, now func() time.Time, log *slog.Logger) (*directory, error) {
-	client, err := newLDAPClient(cfg)
+	client, err := newLDAPClient(cfg, log)
 	d := &directory{
 		client: client, now: now, log: log, semaphore: newFairSemaphore(maxDirectoryConnections),
 		failures: newLoginThrottle(now), cache: make(map[[sha256.Size]byte]cachedIdentity), missCounts: make(map[string]int),

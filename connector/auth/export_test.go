@@ -120,3 +120,6 @@ const MaxDirectoryLogins = maxDirectoryLogins
 
 // DirectoryLoginCount returns the number of logins that use the directory or wait for it.
 func (s *Service) DirectoryLoginCount() int { return int(s.directory.loginCount.Load()) }
+
+// HasKeySet reports whether the key set has usable keys.
+func (s *Service) HasKeySet() bool { return len(s.tokenVerifier.keySet.usableKeys()) > 0 }

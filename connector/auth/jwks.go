@@ -1,48 +1,52 @@
 package auth
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/MicahParks/keyfunc/v3"
 )
 
-// parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). As section 5 of the RFC recommends, it skips keys of
-// unknown types and keys that are not for signatures. It also skips HMAC secrets unless allowSecrets is set. A set
-// without a usable key is an error.
-func parseJWKS(jwksJSON []byte, allowSecrets bool) ([]jwtKey, error) {
+// parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). As section 5 of the RFC recommends, it skips keys that
+// it cannot use, so the result may be empty. It also skips HMAC secrets unless allowSecrets is set. skipReasons has an
+// entry for each skipped key, except for those that are meant for encryption.
+func parseJWKS(jwksJSON []byte, allowSecrets bool) (keys []jwtKey, skipReasons []string, err error) {
 	var set struct {
-		Keys []json.RawMessage `json:"keys"`
+		Keys []map[string]any `json:"keys"`
 	}
-	if err := json.Unmarshal(jwksJSON, &set); err != nil {
-		return nil, errors.New("is not a JSON Web Key Set")
+	err = json.Unmarshal(jwksJSON, &set) // The error is not wrapped, because it may quote a key.
+	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
+		line := 1 + bytes.Count(jwksJSON[:max(syntaxErr.Offset-1, 0)], []byte("\n"))
+		return nil, nil, fmt.Errorf("is not a JSON Web Key Set: invalid JSON in line %d", line)
+	}
+	if err != nil || set.Keys == nil {
+		return nil, nil, errors.New(`is not a JSON Web Key Set, which has the form {"keys": [{...}]}`)
 	}
 	if len(set.Keys) > maxKeys {
-		return nil, fmt.Errorf("has too many keys (%d, the limit is %d)", len(set.Keys), maxKeys)
+		return nil, nil, fmt.Errorf("has too many keys (%d, the limit is %d)", len(set.Keys), maxKeys)
 	}
-	var keys []jwtKey
-	var skipReasons []string
-	for i, text := range set.Keys {
-		k, err := parseJWK(text, allowSecrets)
-		if err != nil {
+	for i, members := range set.Keys {
+		if k, err := parseJWK(members, allowSecrets); err == nil {
+			keys = append(keys, k)
+		} else if members["use"] != "enc" {
 			skipReasons = append(skipReasons, fmt.Sprintf("key %d %v", i+1, err))
-			continue
 		}
-		keys = append(keys, k)
 	}
-	if len(keys) == 0 {
-		return nil, errors.New(strings.Join(append([]string{"has no usable key"}, skipReasons...), "; "))
-	}
-	return keys, nil
+	return keys, skipReasons, nil
 }
 
 // parseJWK parses one key. A key without "alg" gets the default algorithm of its type.
-func parseJWK(jwkJSON []byte, allowSecrets bool) (jwtKey, error) {
+func parseJWK(members map[string]any, allowSecrets bool) (jwtKey, error) {
+	// natstomp does not use a key's certificates, and the library refuses the thumbprints of some Auth0 keys.
+	maps.DeleteFunc(members, func(name string, _ any) bool { return strings.HasPrefix(name, "x5") })
+	jwkJSON, _ := json.Marshal(members) // Decoded JSON can always be encoded.
 	parsedSet, err := keyfunc.NewJWKJSON(jwkJSON)
 	if err != nil {
 		// Do not wrap the original error, because it may quote the key.

@@ -122,6 +122,7 @@ func TestKeyRotation(t *testing.T) {
 	if got := i.requestCount.Load(); got != 2 {
 		t.Errorf("the issuer was asked %d times, want 2", got)
 	}
+	c.advance(10 * time.Second)
 	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeUnknownKey {
 		t.Errorf("rotated out: got code %s", code)
 	}
@@ -171,7 +172,7 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 }
 
 // TestUnknownKeyIDLimitsFetches sends a flood of tokens with unknown key IDs. It checks that the service fetches the
-// key set only once a minute. It also checks that the service never requests the key URLs (jku and x5u) in the tokens'
+// key set only once in 10 s. It also checks that the service never requests the key URLs (jku and x5u) in the tokens'
 // headers.
 func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	t.Parallel()
@@ -182,7 +183,7 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
-	for elapsedMinutes := int64(0); elapsedMinutes < 3; elapsedMinutes++ {
+	for round := int64(0); round < 3; round++ {
 		var wg sync.WaitGroup
 		for n := range tier.Pick(100, 1000) {
 			token := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
@@ -193,11 +194,11 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if got, want := i.requestCount.Load(), 2+elapsedMinutes; got != want {
-			t.Fatalf("minute %d: the issuer was asked %d times, want %d", elapsedMinutes, got, want)
+		if got, want := i.requestCount.Load(), 2+round; got != want {
+			t.Fatalf("round %d: the issuer was asked %d times, want %d", round, got, want)
 		}
 		requireAccepted(t, s, signToken(t, c.Now(), key, jsonFields{"kid": "known"}, nil))
-		c.advance(time.Minute)
+		c.advance(10 * time.Second)
 	}
 	if got := attackerServer.requestCount.Load(); got != 0 {
 		t.Errorf("the attacker's server was asked %d times", got)
@@ -261,24 +262,18 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"error":      func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "x", http.StatusInternalServerError) },
 		"no content": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
-		"no keys":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"keys":[]}`)) },
+		"no set":     func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"error":"busy"}`)) },
 		"no JSON":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`<html>`)) },
-		"a secret": func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(encodeJWKS(t, newJWK("a", "HS256", []byte(hmacSecret))))
-		},
 		"2 MiB":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(bytes.Repeat([]byte(" "), 2<<20)) },
 		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "http://"+r.Host, http.StatusFound) },
 		"a loop":     func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, r.URL.String(), http.StatusFound) },
 		"cut off":    func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"another key?": func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write([]byte(`{"keys":[{"kty":"EC","crv":"P-256"}]}`))
-		},
 	} {
 		i.setHandler(handler)
 		c.advance(time.Minute)
 		unknownKeyToken := signToken(t, c.Now(), key, jsonFields{"kid": "b"}, nil)
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknownKeyToken}); err == nil {
-			t.Errorf("%s: accepted", name)
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknownKeyToken}); !auth.IsUnavailable(err) {
+			t.Errorf("%s: got %v, want %q", name, err, auth.UnavailableText)
 		}
 		if err := s.LoadError(); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got the load error %v", name, err)
@@ -332,7 +327,7 @@ func TestKeySetFile(t *testing.T) {
 	s := mustNewService(t, cfg, c)
 	runService(t, s)
 	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
-	replaceFile(t, path, []byte(`{"keys":[]}`))
+	replaceFile(t, path, []byte(`{"keys":[`))
 	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
 	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
 	replaceFile(t, path, encodeJWKS(t, newJWK("fresh", "", newSigner.Key)))
@@ -374,7 +369,13 @@ func TestKeyConfigErrors(t *testing.T) {
 		}, "1024-bit"},
 		{"no set", func(j *config.JWT) { j.JWKS = "missing.json" }, "missing.json"},
 		{"broken set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is not a JSON Web Key Set"},
-		{"empty set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no usable key"},
+		{"empty set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte(`{"keys":[]}`)) }, "no usable key"},
+		{"unusable set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte(`{"keys":[{}]}`)) }, "key 1 cannot be parsed"},
+		{"single key", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte(`{"k":"canary"}`)) }, `the form {"keys"`},
+		{"empty file", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", nil) }, "invalid JSON in line 1"},
+		{"invalid JSON", func(j *config.JWT) {
+			j.JWKS = writeTempFile(t, "a", []byte("{\n\"keys\": [\ncanary\n]}"))
+		}, "invalid JSON in line 3"},
 		{"several errors", func(j *config.JWT) {
 			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", encodePublicKeyPEM(t, rsaSigner.Public()))}
 		}, "missing.pem"},

@@ -102,21 +102,28 @@ func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, er
 	if err != nil {
 		return nil, err
 	}
-	if v.keySet == nil {
+	if v.keySet == nil || v.keySet.url == nil || minSecretLenByAlgorithm[header.algorithm] > 0 { // A URL has no secrets.
 		return v.verifyWithKeys(rawToken, v.keys(), header)
 	}
+	loadCount := v.keySet.startedLoadCount()
 	for fetchCount := 0; ; fetchCount++ {
 		// loadDone is closed when the next load of the key set finishes. It must be obtained before the token is
 		// verified, so that refetch can tell whether new keys arrived during the verification.
 		loadDone := v.keySet.nextLoadDone()
-		claims, err := v.verifyWithKeys(rawToken, v.keys(), header)
+		mayBeOutdated := v.keySet.mayBeOutdated(loadCount) // This too must not be newer than the keys.
+		keys := v.keys()
+		claims, err := v.verifyWithKeys(rawToken, keys, header)
 		// If no known key verifies the token, fetch the key set and try again, at most twice. One fetch is not always
 		// enough, because it may have started before the issuer published the token's key.
 		if isKeyError(err) && fetchCount < 2 && v.keySet.refetch(ctx, loadDone) {
 			continue
 		}
-		if hasCode(err, CodeUnknownKey) && (ctx.Err() != nil || len(v.keySet.usableKeys()) == 0) {
-			return nil, newRefusedError(CodeUnavailable, "token: the key set has not been fetched")
+		switch {
+		case !isKeyError(err) || slices.ContainsFunc(keys, header.namesKey):
+		case mayBeOutdated: // The issuer may have started to sign with a new key.
+			return nil, newRefusedError(CodeUnavailable, "token: no matching key, and the key set cannot be fetched now")
+		case len(keys) == 0:
+			return nil, newRefusedError(CodeUnknownKey, "token: "+v.keySet.noKeysError().Error())
 		}
 		return claims, err
 	}
@@ -189,6 +196,9 @@ type tokenHeader struct {
 	algorithm string
 	keyID     *string // nil if the header has no kid
 }
+
+// namesKey reports whether the header has the ID of k.
+func (h tokenHeader) namesKey(k jwtKey) bool { return k.id != "" && h.keyID != nil && *h.keyID == k.id }
 
 // LooksLikeJWT reports whether a passcode has three parts, of which the first is the header of a JWT. It accepts more
 // than checkTokenFormat does, so that an unacceptable token is refused as a token and is not tried as a password.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ const (
 	// retryInterval is the delay before the next fetch after a failed one.
 	retryInterval = 30 * time.Second
 	// minOnDemandFetchInterval is the minimum time between fetches that are triggered by tokens with an unknown key.
-	minOnDemandFetchInterval = time.Minute
+	minOnDemandFetchInterval = 10 * time.Second
 	// maxKeyAge is how long fetched keys stay in use while newer ones cannot be fetched.
 	maxKeyAge = 24 * time.Hour
 )
@@ -37,6 +38,9 @@ type keyring struct {
 
 	mu                sync.Mutex
 	keys              []jwtKey      // guarded by mu
+	skipReasons       []string      // guarded by mu; why other keys of the same set are not in keys
+	loadCount         int           // guarded by mu; the number of loads that have started
+	keysLoadNumber    int           // guarded by mu; loadCount of the last successful load
 	loadedAt          time.Time     // guarded by mu; time of the last successful load
 	lastErr           error         // guarded by mu; result of the last load
 	hasAttemptedLoad  bool          // guarded by mu; at least one load has finished
@@ -50,7 +54,11 @@ func openKeyring(pathOrURL string, rootCAs *x509.CertPool, now func() time.Time,
 	k := &keyring{now: now, log: log, fetchRequests: make(chan struct{}, 1), loadDone: make(chan struct{})}
 	if !strings.Contains(pathOrURL, "://") {
 		k.file.path = pathOrURL
-		return k, k.load(context.Background())
+		err := k.load(context.Background())
+		if err == nil && len(k.keys) == 0 {
+			err = k.noKeysError()
+		}
+		return k, err
 	}
 	u, err := url.Parse(pathOrURL)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
@@ -70,39 +78,47 @@ func (k *keyring) usableKeys() []jwtKey {
 	return k.keys
 }
 
-// load reads or fetches the keys. On error the previous keys stay in use.
+// load reads or fetches the keys. A well-formed set replaces the previous keys, even if it has no usable key, because
+// that is how an issuer withdraws them. On error the previous keys stay in use.
 func (k *keyring) load(ctx context.Context) error {
 	k.mu.Lock()
 	k.isFetching = true
+	k.loadCount++
 	k.mu.Unlock()
-	keys, err := k.readKeys(ctx)
+	keys, skipReasons, err := k.readKeys(ctx)
 	k.mu.Lock()
-	defer k.mu.Unlock()
+	hasChanged := err == nil && (len(keys) != len(k.keys) || !slices.Equal(skipReasons, k.skipReasons))
 	k.isFetching, k.hasAttemptedLoad, k.lastErr = false, true, err
 	if err == nil {
-		k.keys, k.loadedAt = keys, k.now()
+		k.keys, k.skipReasons = keys, skipReasons
+		k.loadedAt = k.now()
+		k.keysLoadNumber = k.loadCount
 	}
 	close(k.loadDone)
 	k.loadDone = make(chan struct{})
+	k.mu.Unlock()
+	if hasChanged && (len(keys) == 0 || len(skipReasons) > 0) {
+		k.log.Warn("the JWKS is empty or has unusable keys", "jwks", k.displayName(), "usable_keys", len(keys),
+			"skipped", strings.Join(skipReasons, "; "))
+	}
 	return err
 }
 
-func (k *keyring) readKeys(ctx context.Context) ([]jwtKey, error) {
+func (k *keyring) readKeys(ctx context.Context) (keys []jwtKey, skipReasons []string, err error) {
 	var text []byte
-	var err error
 	if k.url != nil {
 		text, err = fetchJWKS(ctx, k.client, k.url)
 	} else {
 		text, err = k.file.read()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("jwks: %w", err)
+		return nil, nil, fmt.Errorf("jwks: %w", err)
 	}
-	keys, err := parseJWKS(text, k.url == nil)
+	keys, skipReasons, err = parseJWKS(text, k.url == nil)
 	if err != nil {
-		return nil, fmt.Errorf("jwks: %s %w", k.displayName(), err)
+		return nil, nil, fmt.Errorf("jwks: %s %w", k.displayName(), err)
 	}
-	return keys, nil
+	return keys, skipReasons, nil
 }
 
 // displayName returns the file path or the URL's host for error messages. The rest of a URL may contain a secret.
@@ -157,14 +173,11 @@ func (k *keyring) nextLoadDone() <-chan struct{} {
 
 // refetch fetches the key set again after a token has failed verification, in case the issuer has published a new key.
 // It waits until the fetch finishes or ctx is done, and reports whether the caller should verify the token again. All
-// calls together trigger at most one fetch per minute.
+// calls together trigger at most one fetch per minOnDemandFetchInterval.
 //
 // loadDone must be the channel that nextLoadDone returned before the caller read the keys. refetch uses it to detect
 // that newer keys have already arrived.
 func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
-	if k.url == nil {
-		return false
-	}
 	k.mu.Lock()
 	switch {
 	case loadDone != k.loadDone && k.lastErr == nil: // A fetch has succeeded since the caller read the keys.
@@ -188,6 +201,35 @@ func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// startedLoadCount returns the number of loads that have started, as an argument for mayBeOutdated.
+func (k *keyring) startedLoadCount() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.loadCount
+}
+
+// mayBeOutdated reports whether the URL may have keys that the keyring lacks, because no fetch has both started and
+// succeeded since startedLoadCount returned loadCount.
+func (k *keyring) mayBeOutdated(loadCount int) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keysLoadNumber <= loadCount
+}
+
+// noKeysError explains why the keyring has no usable keys.
+func (k *keyring) noKeysError() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch {
+	case k.lastErr != nil:
+		return k.lastErr
+	case !k.hasAttemptedLoad:
+		return errors.New("the JWKS has not been fetched yet")
+	}
+	reasons := append([]string{"has no usable key"}, k.skipReasons...)
+	return fmt.Errorf("jwks: %s %s", k.displayName(), strings.Join(reasons, "; "))
 }
 
 // lastError returns the error of the last load, or nil.

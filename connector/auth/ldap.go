@@ -7,9 +7,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/go-ldap/ldap/v3"
 
@@ -20,15 +23,18 @@ import (
 type ldapClient struct {
 	cfg config.LDAP
 	url *url.URL
+	log *slog.Logger
+
+	loggedBases sync.Map // the set of search bases whose references have been logged
 }
 
-func newLDAPClient(cfg config.LDAP) (*ldapClient, error) {
+func newLDAPClient(cfg config.LDAP, log *slog.Logger) (*ldapClient, error) {
 	u, err := url.Parse(cfg.URL)
 	if err != nil {
 		return nil, errors.New("url: is not a valid URL")
 	}
 	cfg.UserFilter = cmp.Or(cfg.UserFilter, "("+cfg.NameAttribute+"={name})")
-	l := &ldapClient{cfg: cfg, url: u}
+	l := &ldapClient{cfg: cfg, url: u, log: log}
 	_, err = l.tlsConfig()
 	for _, filter := range []string{cfg.UserFilter, cfg.GroupFilter} {
 		if _, filterErr := ldap.CompileFilter(filter); filterErr != nil {
@@ -95,13 +101,16 @@ func (l *ldapClient) logIn(ctx context.Context, login, password string) (Identit
 	if err != nil {
 		return Identity{}, err
 	}
+	controls := []ldap.Control{ldap.NewControlBeheraPasswordPolicy()}
+	switch result, err := conn.SimpleBind(ldap.NewSimpleBindRequest(dn, password, controls)); {
 	// Directories use several result codes for accounts that are locked, are disabled or have no password.
-	switch err := conn.Bind(dn, password); {
 	case ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInappropriateAuthentication,
 		ldap.LDAPResultConstraintViolation, ldap.LDAPResultUnwillingToPerform):
 		return Identity{}, withName(newRefusedError(CodeBadPasscode, "ldap: wrong passcode, or the account is locked"), name)
 	case err != nil:
 		return Identity{}, fmt.Errorf("binding as the user: %w", err)
+	case slices.ContainsFunc(result.Controls, requiresPasswordChange):
+		return Identity{}, withName(newRefusedError(CodeBadPasscode, "ldap: the password must be changed first"), name)
 	}
 	roles, err := l.findRoles(conn, dn, name)
 	if err != nil {
@@ -110,17 +119,24 @@ func (l *ldapClient) logIn(ctx context.Context, login, password string) (Identit
 	return Identity{Name: name, Roles: roles, Source: SourceLDAP}, nil
 }
 
+// requiresPasswordChange reports whether a control of a successful bind says that the password is only good for
+// choosing a new one, as after a reset (draft-behera-ldap-password-policy).
+func requiresPasswordChange(control ldap.Control) bool {
+	policy, ok := control.(*ldap.ControlBeheraPasswordPolicy)
+	return ok && policy.Error == ldap.BeheraChangeAfterReset
+}
+
 // findUser returns the distinguished name and the name of the entry that matches login. A directory ignores case,
 // spaces and more, but a policy does not. With the login as the name, a user could therefore escape a deny rule.
 func (l *ldapClient) findUser(conn *ldap.Conn, login string) (dn, name string, err error) {
 	entries, err := l.search(conn, l.cfg.UserBase, expandFilter(l.cfg.UserFilter, login, ""), l.cfg.NameAttribute)
 	switch {
+	case len(entries) > 1 || ldap.IsErrorWithCode(err, ldap.LDAPResultSizeLimitExceeded):
+		return "", "", newRefusedError(CodeInvalidIdentity, "ldap: several entries match the login")
 	case err != nil:
 		return "", "", fmt.Errorf("searching for the user: %w", err)
 	case len(entries) == 0:
 		return "", "", newRefusedError(CodeBadPasscode, "ldap: unknown user")
-	case len(entries) > 1:
-		return "", "", newRefusedError(CodeInvalidIdentity, "ldap: several entries match the login")
 	}
 	names := entries[0].GetEqualFoldAttributeValues(l.cfg.NameAttribute)
 	if len(names) != 1 || CheckName(names[0]) != nil {
@@ -129,12 +145,17 @@ func (l *ldapClient) findUser(conn *ldap.Conn, login string) (dn, name string, e
 	return entries[0].DN, names[0], nil
 }
 
-// findRoles returns the names of a user's groups. It never skips a group, because a deny rule may name its role.
+// findRoles returns the names of a user's groups. It skips no group that the directory returns, because a deny rule may
+// name its role.
 func (l *ldapClient) findRoles(conn *ldap.Conn, dn, name string) (roles []string, err error) {
 	if l.cfg.GroupBase == "" {
 		return nil, nil
 	}
 	groups, err := l.search(conn, l.cfg.GroupBase, expandFilter(l.cfg.GroupFilter, name, dn), "cn")
+	if ldap.IsErrorWithCode(err, ldap.LDAPResultSizeLimitExceeded) {
+		return nil, newRefusedError(CodeInvalidIdentity, "ldap: the user has more groups than the directory returns; "+
+			"raise its size limit for bind_dn, or narrow group_base")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("searching for the groups: %w", err)
 	}
@@ -148,7 +169,8 @@ func (l *ldapClient) findRoles(conn *ldap.Conn, dn, name string) (roles []string
 	return roles, nil
 }
 
-// search binds as the service account, and returns the entries below base that match. It ignores referrals.
+// search binds as the service account, and returns the entries below base that match. It logs references to
+// other servers once. They are not an error, because Active Directory returns some at the root of every domain.
 func (l *ldapClient) search(conn *ldap.Conn, base, filter, attribute string) ([]*ldap.Entry, error) {
 	if err := conn.Bind(l.cfg.BindDN, l.cfg.BindPassword.Reveal()); err != nil {
 		return nil, fmt.Errorf("binding as bind_dn: %w", err)
@@ -158,6 +180,12 @@ func (l *ldapClient) search(conn *ldap.Conn, base, filter, attribute string) ([]
 	})
 	if err != nil {
 		return nil, err
+	}
+	if len(result.Referrals) > 0 {
+		if _, isLogged := l.loggedBases.LoadOrStore(base, true); !isLogged {
+			l.log.Warn("the LDAP directory refers to other servers, whose users and groups are ignored",
+				"base", base, "references", result.Referrals)
+		}
 	}
 	return result.Entries, nil
 }

@@ -79,7 +79,7 @@ func TestLDAP(t *testing.T) {
 			{"other", "pw", auth.CodeInvalidIdentity},
 			{"ROLE:shop", "pw", auth.CodeInvalidIdentity},
 			{"tabbed", "pw", auth.CodeInvalidIdentity},
-			{"joiner", "pw", auth.CodeUnavailable},
+			{"joiner", "pw", auth.CodeInvalidIdentity},
 			{"joiner", "wrong", auth.CodeBadPasscode},
 			// The refusal of another method is final, and the names of the users file are taken.
 			{"token", token, auth.CodeExpired},
@@ -88,6 +88,40 @@ func TestLDAP(t *testing.T) {
 		} {
 			expectLogin(t, s, tt.login, tt.passcode, tt.want)
 		}
+	}
+}
+
+func TestLDAPRefusalsNameTheCause(t *testing.T) {
+	t.Parallel()
+	entries := []string{slapd.User("newcomer", "pw") + "pwdReset: TRUE\n", slapd.User("joiner", "pw")}
+	for i := range slapd.SizeLimit + 1 {
+		entries = append(entries, slapd.Group(fmt.Sprint("club", i), "joiner"),
+			slapd.User(fmt.Sprint("twin", i), "pw")+"host: twin\n")
+	}
+	settings := slapd.Start(t, entries...).Config()
+	settings.UserFilter = "(|(uid={name})(host={name}))"
+	s, _ := newLDAPService(t, settings, newFakeClock())
+	for login, want := range map[string]string{
+		"newcomer": "the password must be changed", "joiner": "more groups than", "twin": "several entries",
+	} {
+		_, err := s.Authenticate(timeoutContext(t), auth.Credentials{Login: login, Passcode: "pw"})
+		if auth.IsUnavailable(err) || !strings.Contains(refusalReason(err), want) {
+			t.Errorf("%s: got %v (%s), want %q", login, err, refusalReason(err), want)
+		}
+	}
+}
+
+func TestLDAPUniqueMembersAndReferences(t *testing.T) {
+	t.Parallel()
+	const reference = "ldap://branch.invalid/ou=branch"
+	directory := slapd.Start(t, slapd.User("bob", "pw"), slapd.User("eve", "pw"), slapd.Group("shop", "bob"),
+		"dn: cn=temps,"+slapd.GroupBase+"\nobjectClass: groupOfUniqueNames\nuniqueMember: uid=bob,"+slapd.UserBase+"\n",
+		"dn: ou=branch,"+slapd.GroupBase+"\nobjectClass: referral\nobjectClass: extensibleObject\nref: "+reference+"\n")
+	s, log := newLDAPService(t, directory.Config(), newFakeClock())
+	expectLogin(t, s, "bob", "pw", "ldap bob [shop temps]")
+	expectLogin(t, s, "eve", "pw", "ldap eve []")
+	if got := log.String(); strings.Count(got, reference) != 1 {
+		t.Errorf("got the log %q, want %s once", got, reference)
 	}
 }
 

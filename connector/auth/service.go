@@ -268,15 +268,11 @@ func (s *Service) UsersDigest() string {
 	return s.users.usersDigest
 }
 
-// Ready returns nil if the Service can authenticate clients. It returns an error if JWTs are the only method, and the
-// key set at a URL has never been fetched or has become too old.
+// Ready returns nil if the Service can authenticate clients. It returns an error if JWTs are the only method, and there
+// are no keys, because the key set is empty, has never been fetched or has become too old.
 func (s *Service) Ready() error {
-	if !s.acceptsOnlyTokens() || s.tokenVerifier.keySet == nil || len(s.tokenVerifier.keySet.usableKeys()) > 0 {
+	if !s.acceptsOnlyTokens() || len(s.tokenVerifier.keys()) > 0 {
 		return nil
 	}
-	fetchErr := s.tokenVerifier.keySet.lastError()
-	if fetchErr == nil {
-		fetchErr = errors.New("the JWKS has not been fetched yet")
-	}
-	return fmt.Errorf("no keys are available to verify JWTs: %w", fetchErr)
+	return fmt.Errorf("no keys are available to verify JWTs: %w", s.tokenVerifier.keySet.noKeysError())
 }

@@ -47,7 +47,7 @@ func DefaultAuth() Auth {
 		SpacesInRoles:    "refuse",
 	}, LDAP: LDAP{
 		NameAttribute: "uid",
-		GroupFilter:   "(member={dn})",
+		GroupFilter:   "(|(member={dn})(&(objectClass=groupOfUniqueNames)(uniqueMember={dn})))",
 		Timeout:       5 * time.Second,
 	}}
 }
@@ -112,7 +112,7 @@ type LDAP struct {
 	// the setting is empty, natstomp reads no roles from the directory.
 	GroupBase string `yaml:"group_base"`
 	// GroupFilter is the search filter that finds a user's groups. In it, {dn} stands for the DN of the user's entry,
-	// and {name} for the user's name. Default (member={dn}).
+	// and {name} for the user's name. Default (|(member={dn})(&(objectClass=groupOfUniqueNames)(uniqueMember={dn}))).
 	GroupFilter string `yaml:"group_filter"`
 	// Timeout is the time that the directory has for all requests of one login. Default 5 s.
 	Timeout time.Duration `yaml:"timeout"`

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
 // failLogin sends a CONNECT with wrong credentials and returns how long the ERROR took.
@@ -76,9 +77,10 @@ func TestUncheckedLoginIsNoFailure(t *testing.T) {
 		enableJWT(t, c)
 		c.Auth.JWT.HMACSecret, c.Auth.JWT.JWKS = "", "https://"+issuer.Addr().String()
 	})
+	token := tokens.Sign(t, time.Now(), newES256Signer(), nil, nil)
 	connect := func(transport string) *rig.Client {
 		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, nil))
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", token)
 		return c
 	}
 	patientClient := connect("tcp")

@@ -450,12 +450,13 @@ func Encode(v frame.Version, e *Error, receiptID string) []byte {
 // ErrPartialEffect is joined with the error of a frame that failed after it had partly taken effect.
 var ErrPartialEffect = errors.New("the frame had a partial effect")
 
-// ConcernsOneFrame reports whether err only means that a well-formed frame is invalid or not allowed. The connection
-// can then stay open (see close_on_error). The result is false for size, authentication, storage and internal errors.
-// It is also false for an error without a text, because the client then gets no ERROR frame.
+// ConcernsOneFrame reports whether err only means that a well-formed frame is invalid or not allowed, or that a new
+// token cannot be checked now. The connection can then stay open (see close_on_error). The result is false for invalid
+// credentials, and for size, storage and internal errors. It is also false for an error without a text, because the
+// client then gets no ERROR frame.
 func ConcernsOneFrame(err error) bool {
 	switch e := From(err); Reason(e) {
-	case "request", "destination", "denied", "queue_limit":
+	case "request", "destination", "denied", "queue_limit", "auth_unavailable":
 		return e.Text != "" && !errors.Is(err, stream.ErrNoStorage) && !errors.Is(err, stream.ErrHeadersTooLarge) &&
 			!errors.Is(err, ErrPartialEffect)
 	}

@@ -183,5 +183,5 @@ var descriptions = map[string]string{
 	"log.level":                       "The minimum log level: \"debug\", \"info\", \"warn\" or \"error\".",
 	"log.format":                      "The log format: \"auto\", \"text\" or \"json\". With \"auto\", natstomp writes text to a terminal and JSON to any other output.",
 	"log.audit":                       "The path of the audit log file. Audit records are appended as JSON lines, regardless of the log level. SIGHUP reopens the file. If the path is empty, audit records go to the main log.",
-	"tracing.endpoint":                "The URL of an OpenTelemetry collector, such as http://127.0.0.1:4318. Spans are exported with OTLP over HTTP. An empty value disables tracing.",
+	"tracing.endpoint":                "The URL of an OpenTelemetry collector, such as http://127.0.0.1:4318. Spans are exported with OTLP over HTTP, to /v1/traces below this URL. If the setting is empty, natstomp traces only if an OpenTelemetry variable such as OTEL_EXPORTER_OTLP_ENDPOINT names a collector.",
 }

@@ -158,7 +158,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 		config.Config.AdminTokenDirs = auth.AdminTokenDirs(p.Getenv)
 		generated = setGeneratedToken(&config.Config, cli.IsTerminal(p.Stdout), log)
 	}
-	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
+	stopTracing, err := startTracing(&config.Config.Tracing, config.IsTemporary, build.version, log)
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func checkStart(config connector.Config) error {
 	if err := checkAuditFile(config.Log.Audit); err != nil {
 		return err
 	}
-	stopTracing, err := startTracing(&config.Tracing, config.Version, slog.New(slog.DiscardHandler))
+	stopTracing, err := startTracing(&config.Tracing, false, config.Version, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ type Log struct {
 // tracing is enabled.
 type Tracing struct {
 	// Endpoint is the URL of an OpenTelemetry collector, such as http://127.0.0.1:4318. Spans are exported with OTLP
-	// over HTTP. An empty value disables tracing. Default empty.
+	// over HTTP, to /v1/traces below this URL. If the setting is empty, natstomp traces only if an OpenTelemetry
+	// variable such as OTEL_EXPORTER_OTLP_ENDPOINT names a collector. Default empty.
 	Endpoint string `yaml:"endpoint"`
 	// Provider creates the spans when natstomp is embedded in a host application, where Endpoint has no effect. It is
 	// called during message delivery, so it must export in the background, as the SDK's batch span processor does. The

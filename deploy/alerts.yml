@@ -218,6 +218,24 @@ groups:
           description: "The audit log shows the client address and the reason for failed logins."
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstomploginsrefused
 
+      - alert: NatstompLoginsUnavailable
+        expr: increase(natstomp_errors_total{reason="auth_unavailable"}[4m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot check logins"
+          description: "Clients are told to try again later. Search the log for failures of the LDAP directory or the JWKS URL."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstomploginsunavailable
+
+      - alert: NatstompQueueMetricsDown
+        expr: max by (job) (up{job="natstomp-queues"}) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape the metrics for each queue"
+          description: "The queue alerts cannot fire. Check that the job's target is running, and that its admin token is valid."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuemetricsdown
+
       - alert: NatstompSettingsRefused
         expr: natstomp_settings_refused == 1
         for: 1m

@@ -65,7 +65,8 @@ type object struct {
 		Selector    selector
 		PodSelector selector `yaml:"podSelector"`
 		// Service
-		Ports []servicePort
+		Ports           []servicePort
+		SessionAffinity string `yaml:"sessionAffinity"`
 		// StatefulSet
 		PodManagementPolicy string `yaml:"podManagementPolicy"`
 		Template            podTemplate

@@ -86,6 +86,15 @@ func TestHelmScales(t *testing.T) {
 	}
 }
 
+func TestHelmSessionAffinity(t *testing.T) {
+	needHelm(t)
+	for values, want := range map[string]string{"": "None", "service: {sessionAffinity: ClientIP}": "ClientIP"} {
+		if got := render(t, "natstomp", productionValues+values).all("Service")[0].Spec.SessionAffinity; got != want {
+			t.Errorf("%q: got the session affinity %q, want %q", values, got, want)
+		}
+	}
+}
+
 func TestHelmRefusesValues(t *testing.T) {
 	needHelm(t)
 	values := rig.WriteFile(t, "values.yaml", productionValues)
@@ -216,7 +225,7 @@ func TestHelmAlerts(t *testing.T) {
 				labels += fmt.Sprintf("%s=%q,", l.TargetLabel, l.Replacement)
 			}
 			metric := []string{`natstomp_warnings{kind="no_quorum",`, `natstomp_queue_fill_ratio{queue="orders",`}[i]
-			fmt.Fprintf(&series, "{series: 'up{%s}', values: 0x5}, {series: '%s%[1]s}', values: 1x5}, ", labels, metric)
+			fmt.Fprintf(&series, "{series: 'up{%s}', values: 0x6}, {series: '%s%[1]s}', values: 1x6}, ", labels, metric)
 		}
 	}
 	mustOutput(t, "promtool", "test", "rules", rig.WriteFile(t, "test.yml", `
@@ -226,10 +235,12 @@ tests:
     input_series: [`+series.String()+`]
     promql_expr_test:
       - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
-        eval_time: 3m
+        eval_time: 6m
         exp_samples:
           - {labels: '{alertname="NatstompDown",job="shop/natstomp",instance="natstomp-0"}', value: 1}
           - {labels: '{alertname="NatstompNoQuorum",job="shop/natstomp",instance="natstomp-0"}', value: 1}
           - {labels: '{alertname="NatstompQueueFull",job="shop/natstomp"}', value: 1}
+          - {labels: '{alertname="NatstompQueueFilling",job="shop/natstomp"}', value: 1}
+          - {labels: '{alertname="NatstompQueueMetricsDown",job="shop/natstomp"}', value: 1}
 `))
 }

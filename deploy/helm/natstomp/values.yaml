@@ -54,6 +54,8 @@ persistence:
 # The Service for clients. The admin listener has its own Service, which always has the type ClusterIP.
 service:
   type: ClusterIP
+  # ClientIP sends all connections from one address to the same node, which the HTTP transports of SockJS need.
+  sessionAffinity: None
   annotations: {}
 
 # In a rolling update, the time that each pod gets to catch up before the next one stops.

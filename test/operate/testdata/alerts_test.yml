@@ -105,3 +105,30 @@ tests:
         exp_samples:
           - {labels: '{alertname="NatstompQueuePaused", queue="forgotten"}', value: 1}
           - {labels: '{alertname="NatstompQueueDropsMessages", queue="dropping"}', value: 1}
+
+  - name: logins that cannot be checked
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_errors_total{reason="auth_unavailable", instance="outage"}', values: 0+1x10}
+      - {series: 'natstomp_errors_total{reason="auth_unavailable", instance="once"}', values: 0 1x9}
+      - {series: 'natstomp_errors_total{reason="authentication", instance="wrong password"}', values: 0+1x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NatstompLoginsUnavailable", instance="outage"}', value: 1}
+
+  - name: job for the queue metrics
+    interval: 1m
+    input_series:
+      - {series: 'up{job="natstomp", instance="a"}', values: 1x20}
+      - {series: 'up{job="natstomp-queues", instance="a"}', values: 0x20}
+      - {series: 'up{job="natstomp-queues", instance="b"}', values: 1x9 0x10}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="NatstompQueueMetricsDown"}', value: 1}

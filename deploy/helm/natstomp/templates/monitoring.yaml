@@ -40,6 +40,7 @@ spec:
 {{- range $groups }}
 {{- range .rules }}
 {{- $expr := replace `job="natstomp"` (printf `job=%q,endpoint="node"` $job) .expr }}
+{{- $expr = replace `job="natstomp-queues"` (printf `job=%q,endpoint="queues"` $job) $expr }}
 {{- $_ := set . "expr" (regexReplaceAll `(natstomp_\w+)(\{([^}]*)\})?` $expr (printf `${1}{job=%q,${3}}` $job) | replace ",}" "}") }}
 {{- end }}
 {{- end }}

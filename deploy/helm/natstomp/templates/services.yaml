@@ -8,6 +8,7 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
+  sessionAffinity: {{ .Values.service.sessionAffinity }}
   selector: {{- include "natstomp.selectorLabels" . | nindent 4 }}
   ports:
     {{- range $listener, $port := omit $ports "admin" "cluster" }}

@@ -72,11 +72,11 @@ type snapshot struct {
 	log    *slog.Logger
 }
 
-func (snap *snapshot) resolveSubjects(identity string, roles []string) *subjectSet {
+func (snap *snapshot) resolveSubjects(identity string, roles []string, claims Claims) *subjectSet {
 	if snap.policy == nil {
 		return &subjectSet{identity: identity}
 	}
-	return snap.policy.resolveSubjects(identity, roles)
+	return snap.policy.resolveSubjects(identity, roles, claims)
 }
 
 func (snap *snapshot) decide(r accessRequest) bool {
@@ -108,9 +108,9 @@ func New(c Config) (*Authorizer, error) {
 	return a, nil
 }
 
-// Load parses policyText and makes it the active policy. If the policy is invalid, Load returns a *[PolicyError] that
-// lists its errors, and the previous policy stays active. policyOrigin names the source of the text in errors and in
-// [Status].
+// Load parses policyText, which is in UTF-8, and makes it the active policy. If the policy is invalid, Load returns a
+// *[PolicyError] that lists its errors, and the previous policy stays active. policyOrigin names the source of the text
+// in errors and in [Status].
 //
 // After Load succeeds, no further decision is based on the previous policy. Concurrent calls are serialized. Load does
 // not retain policyText.
@@ -132,14 +132,11 @@ func (a *Authorizer) ReportLoadError(origin string, err error) {
 func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	parsed := parsePolicy(policy, a.model)
+	parsed := parsePolicy(string(policy), a.model, a.engine)
 	if len(parsed.errors) > 0 {
 		return a.recordFailure(&PolicyError{origin, parsed.errors})
 	}
-	p, err := compile(a.engine, a.model, parsed)
-	if err != nil {
-		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
-	}
+	p := compile(a.engine, a.model, parsed)
 	p.sharedDeadLetterQueues = a.cfg.SharedDeadLetterQueues
 	a.status.PolicyEpoch++
 	a.status.PolicyDigest = fmt.Sprintf("%.8x", sha256.Sum256(policy))
@@ -171,16 +168,16 @@ func (a *Authorizer) Status() Status {
 	return a.status
 }
 
-// NewSession returns a session for an identity and the roles from its login. Role names do not include the "role:"
-// prefix. An empty identity stands for an anonymous client.
+// NewSession returns a session for an identity and the roles and claims from its login. Role names do not include the
+// "role:" prefix. An empty identity stands for an anonymous client. claims may be nil.
 //
 // NewSession returns an error that wraps [ErrIdentityRefused] if the identity is malformed, or could be confused with a
 // role or a wildcard.
-func (a *Authorizer) NewSession(identity string, roles []string) (*Session, error) {
+func (a *Authorizer) NewSession(identity string, roles []string, claims Claims) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err
 	}
-	s := &Session{authorizer: a, identity: identity, roles: slices.Clone(roles)}
+	s := &Session{authorizer: a, identity: identity, roles: slices.Clone(roles), claims: claims}
 	for i, role := range s.roles {
 		s.roles[i] = rolePrefix + role
 	}

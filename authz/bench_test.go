@@ -55,7 +55,7 @@ func mustLoad(t testing.TB, a *authz.Authorizer, policy string) {
 
 func newSession(t testing.TB, a *authz.Authorizer, identity string, roles ...string) *authz.Session {
 	t.Helper()
-	s, err := a.NewSession(identity, roles)
+	s, err := a.NewSession(identity, roles, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -114,7 +114,7 @@ func TestEncodedDestinations(t *testing.T) {
 func TestConfusableIdentities(t *testing.T) {
 	a := newAuthorizer(t, "p, role:admin, *, >, *, allow\np, alice, events, a, *, allow\np, *, events, public, read, allow")
 	for _, identity := range []string{"role:admin", "role:", "role:x", "*", "a\x00b", "a\r\nb", "\xff", strings.Repeat("a", 257)} {
-		if s, err := a.NewSession(identity, nil); s != nil || !errors.Is(err, authz.ErrIdentityRefused) {
+		if s, err := a.NewSession(identity, nil, nil); s != nil || !errors.Is(err, authz.ErrIdentityRefused) {
 			t.Errorf("%q: got %v, %v, want ErrIdentityRefused", identity, s, err)
 		}
 	}
@@ -175,9 +175,9 @@ func TestIdentityPlaceholderNamesExchange(t *testing.T) {
 	}
 }
 
-// TestRegexpSyntaxIsLiteral checks that regular expression and glob syntax in a rule is treated as text or rejected.
+// TestRegexpSyntaxIsLiteral checks that regular expression and glob syntax in a rule is rejected, or text in literal().
 func TestRegexpSyntaxIsLiteral(t *testing.T) {
-	s := newSession(t, newAuthorizer(t, "p, alice, events, orders.[a-z]+, *, allow\np, alice, events, x(y|z), *, allow\np, alice, queues, orders, *, allow"), "alice")
+	s := newSession(t, newAuthorizer(t, "p, alice, events, literal(orders.[a-z]+), *, allow\np, alice, events, literal(x(y|z)), *, allow\np, alice, queues, orders, *, allow"), "alice")
 	checkAccess(t, s, authz.Write, "allowed", "/topic/orders/[a-z]+", "/topic/x(y|z)", "/queue/orders")
 	checkAccess(t, s, authz.Write, "denied", "/topic/orders/a", "/topic/xy", "/queue/orders-secret", "/queue/x/queue/orders", "/queue/orders/a")
 	a := newAuthorizer(t, "p, alice, events, a, *, allow")

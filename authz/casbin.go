@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/casbin/casbin/v2"
@@ -51,7 +52,7 @@ func newEvaluator(modelText string) (*casbinEvaluator, error) {
 	ev.enforcer.AddFunction("g", ev.hasRole)
 	ev.enforcer.AddFunction("chanMatch", func(args ...any) (any, error) {
 		values, err := stringArgs("chanMatch", 3, args)
-		return err == nil && chanMatch(values[0], values[1], values[2]), err
+		return err == nil && chanMatch(values[0], values[1], &ev.subjects.placeholders), err
 	})
 	return ev, nil
 }
@@ -60,7 +61,8 @@ func newEvaluator(modelText string) (*casbinEvaluator, error) {
 // identity or one of its roles.
 func (ev *casbinEvaluator) hasRole(args ...any) (any, error) {
 	values, err := stringArgs("g", 2, args)
-	return err == nil && (values[0] == ev.subjects.identity && ev.subjects.has(values[1])), err
+	identity := ev.subjects.identity
+	return err == nil && values[0] == identity && (values[1] == identity || ev.subjects.has(values[1])), err
 }
 
 // stringArgs checks that the matcher function called funcName received n string arguments, and returns them.
@@ -80,6 +82,7 @@ func stringArgs(funcName string, n int, args []any) (values [3]string, err error
 
 // newEngine parses and validates a model. It returns an engine for the model and the model's definition.
 func newEngine(modelText string) (*casbinEngine, *modelDefinition, error) {
+	modelText = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(modelText) // Casbin would ignore a lone CR.
 	def, err := parseModel(modelText)
 	if err == nil {
 		err = def.validate()
@@ -123,17 +126,39 @@ func parseModel(text string) (*modelDefinition, error) {
 // selfTest evaluates a few sample requests against sample allow and deny rules. An error in the model then shows up at
 // startup instead of at a client's first request.
 func (e *casbinEngine) selfTest() error {
-	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, nameSet: map[string]struct{}{"a": {}}}
-	allowRule, denyRule := Rule{0, "a", "events", "a", "write", effectAllow}, Rule{0, "a", "events", "a", "write", effectDeny}
-	unrelatedRule := Rule{0, "role:b", "queues", "b.>", "read", effectAllow}
+	allowRow := []string{"a", "events", "a", "write", effectAllow}
+	denyRow := []string{"a", "events", denyChannelPrefix + "a", "write", effectDeny}
+	unrelatedRow := []string{"role:b", "queues", "b.>", "read", effectAllow}
 	for _, channel := range []string{"a", "b.c"} {
-		for _, rows := range [][][]string{nil, {allowRule.casbinRow()}, {unrelatedRule.casbinRow(), denyRule.casbinRow()}, {allowRule.casbinRow(), denyRule.casbinRow(), unrelatedRule.casbinRow()}} {
-			if _, _, err := e.decide(accessRequest{sampleSubjects, "events", channel, Write}, rows); err != nil {
+		for _, rows := range [][][]string{nil, {allowRow}, {unrelatedRow, denyRow}, {allowRow, denyRow, unrelatedRow}} {
+			if _, _, err := e.decide(accessRequest{&subjectSet{identity: "a"}, "events", channel, Write}, rows); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// ignoresDenyRule reports whether the model allows a request that rule denies, if an allow rule follows it. It tries
+// a sample channel with each resource and action of the rule.
+func (e *casbinEngine) ignoresDenyRule(rule Rule) bool {
+	subjects := &subjectSet{identity: "a", nameSet: map[string]struct{}{rule.Subject: {}}}
+	if rule.Subject == anyValueWildcard {
+		subjects.nameSet = nil
+	} else if !strings.HasPrefix(rule.Subject, rolePrefix) {
+		subjects.identity = rule.Subject
+	}
+	rule.pattern = "a"
+	for _, resource := range resources {
+		for _, action := range []Action{Read, Write} {
+			r := accessRequest{subjects, resource, "a", action}
+			rows := [][]string{rule.casbinRow(), {subjects.identity, resource, "a", action.String(), effectAllow}}
+			if isAllowed, _, _ := e.decide(r, rows); isAllowed && rule.matchesResourceAndAction(r) { // An error denies.
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // decide evaluates the request r against ruleRows. Each row is one rule in Casbin's format, and the rows must be in the
@@ -162,19 +187,4 @@ func (e *casbinEngine) decide(r accessRequest, ruleRows [][]string) (allowed boo
 		}
 	}
 	return allowed, decidingRowIndex, nil
-}
-
-// sortBySubjectPriority sorts the rules in ruleRows in place, as Casbin's subjectPriority effect requires. The rules
-// for a member of a role then come before the rules for the role itself. roleBindingRows holds the policy's role
-// assignments.
-func (e *casbinEngine) sortBySubjectPriority(ruleRows, roleBindingRows [][]string) error {
-	m, err := model.NewModelFromString(e.modelText)
-	if err != nil {
-		return err
-	}
-	m["p"]["p"].Policy = ruleRows
-	if g := m["g"]["g"]; g != nil {
-		g.Policy = roleBindingRows
-	}
-	return m.SortPoliciesBySubjectHierarchy()
 }

@@ -3,8 +3,6 @@ package authz
 import (
 	"errors"
 	"fmt"
-	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -18,9 +16,6 @@ const (
 	maxChannelTokens = 32
 )
 
-// identityPlaceholder is the token in a rule's channel that stands for the session's identity; see IdentityToken.
-const identityPlaceholder = "{sub}"
-
 // anyHost starts the channel of a rule that applies in every virtual host, including the default host.
 const anyHost = "@*."
 
@@ -32,15 +27,15 @@ const denyChannelPrefix = "\x00"
 // chanMatch reports whether the channel of a rule matches the requested channel, which may contain wildcards. An allow
 // rule matches only if it includes every channel that the request could reach. A deny rule matches if it includes at
 // least one of those channels. ruleChannel starts with denyChannelPrefix if it belongs to a deny rule.
-func chanMatch(channel, ruleChannel, identity string) bool {
+func chanMatch(channel, ruleChannel string, values *placeholderValues) bool {
 	pattern, isDeny := strings.CutPrefix(ruleChannel, denyChannelPrefix)
-	return matchChannel(pattern, channel, IdentityToken(identity), isDeny)
+	return matchChannel(pattern, channel, values, isDeny)
 }
 
 // matchChannel reports whether pattern matches channel. If channel contains wildcards, it stands for a set of concrete
 // channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
-// matchChannel allocates only to compare {sub} with the encoded name of an exchange.
-func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) bool {
+// matchChannel allocates only to compare a placeholder with the encoded name of an exchange.
+func matchChannel(pattern, channel string, values *placeholderValues, matchOnOverlap bool) bool {
 	patternHost, pattern := cutHost(pattern)
 	host, channel := cutHost(channel)
 	// Both rules err on the side of denial: without a host, an allow rule is for the default host, and a deny rule is
@@ -52,10 +47,6 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
 		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
-		offset := len(wholeChannel) - len(channel)
-		if patternToken == identityPlaceholder && strings.HasSuffix(wholeChannel[:offset], exchangePrefix) {
-			channelToken = exchangeName(channelToken)
-		}
 		switch {
 		case patternToken == ">":
 			return true
@@ -64,18 +55,11 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 			// matches some of the requested channels, but not all of them.
 			return matchOnOverlap
 		case patternToken == "*":
-		case patternToken == identityPlaceholder && identityToken == "":
-			// An anonymous client has no token. To err on the side of denial, the placeholder then matches nothing in
-			// an allow rule and any token in a deny rule.
-			if !matchOnOverlap {
+		case isPlaceholder(patternToken):
+			if !values.match(patternToken, wholeChannel, len(wholeChannel)-len(channel), matchOnOverlap) {
 				return false
 			}
-		case patternToken == identityPlaceholder && channelToken == identityToken:
-			// In an allow rule, the placeholder never matches a reserved token. A deny rule still applies.
-			if !matchOnOverlap && isReservedToken(wholeChannel, offset) {
-				return false
-			}
-		case patternToken != identityPlaceholder && channelToken == patternToken:
+		case channelToken == patternToken:
 		case channelToken != "*" || !matchOnOverlap:
 			return false
 		}
@@ -86,14 +70,6 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 	}
 }
 
-// exchangeName decodes the token that names an exchange in a channel, unless the result could be taken for a wildcard.
-func exchangeName(token string) string {
-	if name, err := url.PathUnescape(token); err == nil && name != "*" && name != ">" {
-		return name
-	}
-	return token
-}
-
 // cutHost splits a channel into the token of its virtual host, such as "@shop.", and the rest. It agrees with
 // router.CutHost.
 func cutHost(channel string) (host, name string) {
@@ -102,16 +78,6 @@ func cutHost(channel string) (host, name string) {
 	}
 	end := strings.IndexByte(channel, '.') + 1
 	return channel[:end], channel[end:]
-}
-
-// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
-var identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
-
-// IdentityToken returns the channel token that {sub} stands for, such as "ann@example~2Ecom" for "ann@example.com".
-// Each character with a meaning in a destination becomes "~" and two hexadecimal digits. No two identities share a
-// token. Percent escapes would not do, because they are spelled differently in destinations and in NATS subjects.
-func IdentityToken(identity string) string {
-	return identityEscapes.ReplaceAllStringFunc(identity, func(c string) string { return fmt.Sprintf("~%X", c) })
 }
 
 // hasOuterSpace reports whether token starts or ends with a space. The destination parser rejects such tokens.
@@ -158,7 +124,7 @@ func CheckResource(resource string) error {
 	return nil
 }
 
-// checkPattern validates the channel of a rule. Where possible, the error suggests the correct spelling.
+// checkPattern validates a channel that may have wildcards. Where possible, the error suggests the correct spelling.
 func checkPattern(pattern string) error {
 	host, pattern := cutHost(pattern)
 	if host != anyHost && strings.ContainsAny(host, "*>{} /") || strings.HasPrefix(pattern, "@") {
@@ -188,11 +154,10 @@ func checkPattern(pattern string) error {
 			return errors.New("contains a token that starts or ends with a space")
 		case token == "#", token == "**":
 			return fmt.Errorf("contains %s; use > to match all remaining tokens", token)
-		case token == identityPlaceholder:
-		case strings.Contains(token, identityPlaceholder):
-			return fmt.Errorf("contains %s inside a token; the placeholder must be a whole token", identityPlaceholder)
-		case token[0] == '{' && token[len(token)-1] == '}' && !strings.Contains(token, `"`): // NestJS's subjects are JSON.
-			return fmt.Errorf("contains %s; the only supported placeholder is %s", token, identityPlaceholder)
+		case token == claimStart+"}":
+			return errors.New("contains a placeholder without the name of a claim")
+		case hasPlaceholder(token) && !isPlaceholder(token):
+			return errors.New("contains a placeholder inside a token; it must be a whole token")
 		}
 		if err := checkWildcard(token, hasMoreTokens); err != nil {
 			return err

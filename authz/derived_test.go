@@ -34,7 +34,7 @@ func TestExplainDerivedQueues(t *testing.T) {
 		t.Errorf("got %+v, want line 2 to deny and line 3 to match", e)
 	}
 	e = newSession(t, a, "dlq").Explain(authz.Read, "queues", "dlq.payroll.run")
-	if e.Allowed || e.OtherRules[3].Reason != "uses {sub}, which does not match the reserved token dlq" {
+	if e.Allowed || e.OtherRules[3].Reason != "has a placeholder, which never matches a reserved token" {
 		t.Errorf("got %+v, want line 4 not to match", e)
 	}
 }

@@ -21,7 +21,7 @@ g, anna, role:sales
 		fmt.Println(err)
 		return
 	}
-	annaSession, err := a.NewSession("anna", nil)
+	annaSession, err := a.NewSession("anna", nil, nil)
 	if err != nil {
 		fmt.Println(err)
 		return

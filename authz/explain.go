@@ -28,6 +28,15 @@ type NonDecidingRule struct {
 // Explain evaluates a request as [Session.Allowed] does and describes how the decision was reached. It neither reads
 // nor fills the decision cache.
 func (s *Session) Explain(a Action, resource, channel string) Explanation {
+	return s.explain(a, resource, channel, true)
+}
+
+// ExplainBriefly is like [Session.Explain], but omits OtherRules, whose cost grows with the policy.
+func (s *Session) ExplainBriefly(a Action, resource, channel string) Explanation {
+	return s.explain(a, resource, channel, false)
+}
+
+func (s *Session) explain(a Action, resource, channel string, hasOtherRules bool) Explanation {
 	v := s.currentPermissions()
 	result := Explanation{PolicyEpoch: v.snapshot.epoch, Subjects: slices.Clone(v.subjects.names)}
 	p := v.snapshot.policy
@@ -54,6 +63,9 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 		result.Reason = fmt.Sprintf("this shared dead-letter queue needs a rule that names it for the user or a role, "+
 			"because the client may not read all of %s %s", d.source.resource, d.source.channel)
 	}
+	if !hasOtherRules {
+		return result
+	}
 	for i := range p.rules {
 		if i != d.ruleIndex {
 			otherRule := NonDecidingRule{Rule: p.rules[i]}
@@ -71,6 +83,8 @@ func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err
 		return "failed to evaluate the model: " + err.Error()
 	case !isChannel(r.channel):
 		return "the channel is not valid"
+	case result.Rule != nil && r.subjects.isDeniedByAlias(result.Rule):
+		return fmt.Sprintf("line %d denies the request, because for deny rules a name also stands for the role of that name", result.Rule.Line)
 	case result.Rule != nil:
 		return fmt.Sprintf("line %d %s the request", result.Rule.Line, map[string]string{effectAllow: "allows", effectDeny: "denies"}[result.Rule.Effect])
 	case result.Allowed:
@@ -99,7 +113,7 @@ func (p *compiledPolicy) explainRule(r accessRequest, ruleIndex int, result Expl
 		return p.explainRuleMatch(r, ruleIndex, result)
 	}
 	switch {
-	case rule.Subject != anyValueWildcard && !r.subjects.has(rule.Subject):
+	case rule.Subject != anyValueWildcard && !r.subjects.has(rule.Subject) && !r.subjects.isDeniedByAlias(rule):
 		return false, "applies only to " + rule.Subject
 	case rule.matchesResourceAndAction(r):
 	case rule.Resource != anyValueWildcard && rule.Resource != r.resource:
@@ -113,12 +127,12 @@ func (p *compiledPolicy) explainRule(r accessRequest, ruleIndex int, result Expl
 // explainRuleMatch is the part of explainRule that compares the channels and evaluates the model's matcher.
 func (p *compiledPolicy) explainRuleMatch(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
-	if !rule.matchesChannel(r.channel, r.subjects.token) {
+	if !rule.matchesChannel(r) {
 		return false, channelMismatchReason(rule, r)
 	}
-	_, rowIndex, err := p.engine.decide(r, [][]string{rule.casbinRow()})
+	_, decidingIndex, err := p.evaluateRules(r, []int32{int32(ruleIndex)})
 	switch {
-	case err != nil || rowIndex < 0 && !p.hasDefaultMatcher:
+	case err != nil || decidingIndex < 0 && !p.hasDefaultMatcher:
 		return false, "is rejected by the model's matcher"
 	case result.Rule != nil:
 		return true, fmt.Sprintf("matches, but line %d takes precedence", result.Rule.Line)
@@ -130,16 +144,20 @@ func (p *compiledPolicy) explainRuleMatch(r accessRequest, ruleIndex int, result
 func channelMismatchReason(rule *Rule, r accessRequest) string {
 	hasWildcard := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
 	host, _ := cutHost(r.channel)
-	switch ruleHost, _ := cutHost(rule.Channel); {
+	values := &r.subjects.placeholders
+	missingClaim := values.firstMissing(claimsOf(rule.Channel))
+	switch ruleHost, _ := cutHost(rule.pattern); {
 	case ruleHost == "" && host != "" && rule.Effect == effectAllow:
 		return "applies only in the default host"
-	case rule.hasPlaceholder() && r.subjects.token == "":
+	case strings.Contains(rule.pattern, identityPlaceholder) && r.subjects.identity == "":
 		return fmt.Sprintf("uses %s, which requires an identity", identityPlaceholder)
-	case rule.hasPlaceholder() && matchChannel(strings.ReplaceAll(rule.Channel, identityPlaceholder, r.subjects.token), r.channel, "", false):
-		return fmt.Sprintf("uses %s, which does not match the reserved token %s", identityPlaceholder, r.subjects.token)
+	case missingClaim != "" && rule.Effect == effectAllow:
+		return fmt.Sprintf("uses the claim %s, which the client does not have", missingClaim)
+	case hasPlaceholder(rule.pattern) && !hasWildcard && matchChannel(rule.pattern, r.channel, values, true):
+		return "has a placeholder, which never matches a reserved token"
 	case rule.Effect == effectDeny && hasWildcard:
 		return fmt.Sprintf("does not overlap %s", r.channel)
-	case hasWildcard && matchChannel(rule.Channel, r.channel, r.subjects.token, true):
+	case hasWildcard && matchChannel(rule.pattern, r.channel, values, true):
 		return fmt.Sprintf("covers only part of %s", r.channel)
 	}
 	return fmt.Sprintf("applies only to the channel %s", rule.Channel)

@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,9 +10,13 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
+	// MaxPolicyBytes is the maximum size of a policy file. For comparison, 100,000 rules take about 5 MiB.
+	MaxPolicyBytes = 64 * textfile.MiB
 	// pollInterval is how often the policy file is checked for changes.
 	pollInterval = 250 * time.Millisecond
 	// maxPendingPolls is the number of polls after which a file that keeps changing is loaded anyway.
@@ -36,7 +39,7 @@ type PolicyFile struct {
 // the modification time, and missing it would leave a revoked permission in place.
 type fileVersion struct {
 	checksum uint64
-	errText  string // The read error, or "" if the read succeeded.
+	errText  string // Why the file could not be opened, or "".
 }
 
 // NewPolicyFile returns a PolicyFile for the policy at path. It does not read the file.
@@ -47,9 +50,12 @@ func NewPolicyFile(a *Authorizer, path string) *PolicyFile {
 // Reload reads and loads the file even if it has not changed. It is called at startup and on SIGHUP. It returns a read
 // error or a *[PolicyError]. In both cases the previous policy stays active and [Status] reports the error.
 func (f *PolicyFile) Reload() error {
-	var text bytes.Buffer
+	var text []byte
 	f.mu.Lock()
-	version, err := f.copyTo(&text)
+	version, err := f.read(func(r io.Reader) (err error) {
+		text, err = textfile.ReadFrom(r, MaxPolicyBytes)
+		return err
+	})
 	f.loadedVersion = version
 	if err != nil {
 		f.mu.Unlock()
@@ -58,27 +64,37 @@ func (f *PolicyFile) Reload() error {
 	}
 	// Load the policy before releasing f.mu. Otherwise two concurrent calls could load their policies in the wrong
 	// order, and the older policy would end up active.
-	status, err := f.authorizer.loadWithoutNotify(f.path, text.Bytes())
+	status, err := f.authorizer.loadWithoutNotify(f.path, text)
 	f.mu.Unlock()
 	f.authorizer.notifyChanged(status)
 	return err
 }
 
-// copyTo writes the file's contents to w. It returns a version even if it fails.
-func (f *PolicyFile) copyTo(w io.Writer) (fileVersion, error) {
+// read passes the file's contents to consume. It returns a version even if it fails.
+func (f *PolicyFile) read(consume func(io.Reader) error) (version fileVersion, err error) {
 	file, err := os.Open(f.path)
-	if err == nil {
+	if err != nil {
+		version.errText = err.Error()
+	} else {
 		defer func() { _ = file.Close() }()
 		var hash maphash.Hash
 		hash.SetSeed(f.seed)
-		if _, err = io.Copy(w, io.TeeReader(io.LimitReader(file, maxPolicyBytes+1), &hash)); err == nil {
-			return fileVersion{checksum: hash.Sum64()}, nil
-		}
+		err = consume(io.TeeReader(io.LimitReader(file, MaxPolicyBytes+1), &hash))
+		version.checksum = hash.Sum64()
 	}
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}
-	return fileVersion{errText: err.Error()}, fmt.Errorf("cannot be read: %w", err)
+	if err != nil {
+		return version, fmt.Errorf("cannot be read: %w", err)
+	}
+	return version, nil
+}
+
+// discard reads r to its end. Polls use it, because decoding the text would allocate its size four times a second.
+func discard(r io.Reader) error {
+	_, err := io.Copy(io.Discard, r)
+	return err
 }
 
 // Run polls the file every 250 ms until ctx is done. It loads a change once two consecutive polls have seen the same
@@ -94,7 +110,7 @@ func (f *PolicyFile) Run(ctx context.Context) {
 		case <-time.After(pollInterval):
 		}
 		f.mu.Lock()
-		current, _ := f.copyTo(io.Discard)
+		current, _ := f.read(discard)
 		isLoaded := current == f.loadedVersion
 		f.mu.Unlock()
 		switch pendingPolls++; {

@@ -15,7 +15,7 @@ const rewriteAdvice = `write each rule as a line "p, subject, resource, channel,
 // attemptedRulePattern matches a line that was meant for natstomp, even if it has errors. Such a line has enough fields
 // for a rule, or names a resource.
 var attemptedRulePattern = regexp.MustCompile(
-	`(?im)^\s*"?p"?\s*(([,;].*){5}|,[^,\n]*, *(` + strings.Join(resources, "|") + `) *,.*,)`)
+	`(?im)^\s*"?p"?\s*(([,;\t].*){5}|[,;\t].*[,;\t][ "]*(` + strings.Join(resources, "|") + `)[ "]*[,;\t].*[,;\t])`)
 
 // foreignFormats recognizes the files of other systems. The first pattern that matches applies.
 var foreignFormats = []struct {
@@ -28,8 +28,7 @@ var foreignFormats = []struct {
 	},
 	{
 		regexp.MustCompile(`(?i)"ClientID"\s*:`),
-		"looks like KubeMQ's access rules; " + rewriteAdvice + ", with wildcards instead of regular expressions " +
-			"(see https://natstomp.github.io/natstomp/migrate/kubemq/)",
+		`looks like KubeMQ's access rules; translate them with "natstomp migrate config"`,
 	},
 	{
 		regexp.MustCompile(`urn:activemq|<security-setting`),
@@ -45,7 +44,7 @@ var foreignFormats = []struct {
 		"looks like a Casbin model, which belongs in authz.model; in the policy, " + rewriteAdvice,
 	},
 	{
-		regexp.MustCompile(`(?m)^\s*p\s*,.*,`),
+		regexp.MustCompile(`(?im)^\s*p\s*[,;\t].*[,;\t]`),
 		"looks like a policy for a Casbin model with fewer fields; " + rewriteAdvice +
 			", and start the names of roles with " + rolePrefix +
 			" (see https://natstomp.github.io/natstomp/reference/policies/)",
@@ -67,6 +66,6 @@ func describeForeignFormat(text string) string {
 			return format.advice
 		}
 	}
-	return "is not a natstomp policy, which is a CSV file in UTF-8; " + rewriteAdvice +
+	return "is not a natstomp policy, which is a CSV file; " + rewriteAdvice +
 		" (see https://natstomp.github.io/natstomp/reference/policies/)"
 }

@@ -36,7 +36,7 @@ func FuzzPolicy(f *testing.F) {
 			}
 		}
 		for _, identity := range []string{"alice", "a.b", ""} {
-			s, err := a.NewSession(identity, []string{"b"})
+			s, err := a.NewSession(identity, []string{"b"}, nil)
 			if err != nil {
 				continue
 			}
@@ -63,10 +63,13 @@ func FuzzChannels(f *testing.F) {
 		if strings.ContainsAny(pattern, "\",\r\n") || strings.TrimSpace(pattern) != pattern || authz.CheckChannel(authz.Read, channel) != nil {
 			return
 		}
+		if lower := strings.ToLower(pattern); strings.Contains(lower, "literal(") || strings.Count(lower, "{") > strings.Count(pattern, "{sub}") {
+			return // The reference implementation knows only {sub}.
+		}
 		if a.Load("p", []byte("p, *, events, "+pattern+", read, allow\n")) != nil {
 			return
 		}
-		s, err := a.NewSession(identity, nil)
+		s, err := a.NewSession(identity, nil, nil)
 		if err != nil {
 			return
 		}

@@ -18,7 +18,7 @@ func TestLoneWildcard(t *testing.T) {
 			t.Fatal(err)
 		}
 		for fields, replacement := range map[string]string{
-			"eve, *, *, *": ">", `eve, *, "*", *`: ">", "role:a,queues,\t* ,read": ">", "*, user, *, write": ">",
+			"eve, *, *, *": ">", `eve, *, "*", *`: ">", "a,queues,\t* ,read": ">", "*, user, *, write": ">",
 			"eve, *, @shop.*, *": "@shop.>", `eve, *, "@*.*", *`: "@*.>",
 			"eve, *, >, *": "", "eve, *, a.*, *": "", "eve, *, *.*, *": "", "eve, *, *.>, *": "",
 			"eve, *, dlq.*, *": "", "eve, *, @*.a, *": "", "eve, *, @shop.a.*, *": "", "eve, *, {sub}, *": "",
@@ -60,9 +60,9 @@ func TestForeignFormats(t *testing.T) {
 		{strings.Repeat("x\n", 1000), unknown},
 
 		// A mistake in natstomp's own format keeps its error, even if no other rule is valid.
-		{"p, ann, queues, a, read", "p.csv:1: a rule must have 6 fields"},
+		{"p, ann, queues, a, deny", "p.csv:1: action"},
 		{"p, ann, topic, a, read, allow", "p.csv:1: resource"},
-		{"P; ann; queues; a; read; allow", "p.csv:1: unknown line type"},
+		{"P; ann; Queues; a; send", "p.csv:1: action"},
 		{`p, "ann, queues, a, read, allow`, "p.csv:1: invalid CSV"},
 		{"p, *, *, >, *, allow\np, ann, orders, read", "p.csv:2: a rule must have 6 fields"},
 	} {

@@ -35,19 +35,15 @@ var (
 // stores it (r_chan for r.chan), and without spaces.
 const requiredChannelCondition = "chanMatch(r_chan,p_chan,r_sub)"
 
-// subjectPriorityEffect is the Casbin policy effect under which a rule for a member of a role overrides a rule for the
-// role itself.
-const subjectPriorityEffect = "subjectPriority(p_eft)||deny"
+// These policy effects are spelled as Casbin stores them (p_eft for p.eft), and without spaces.
+const (
+	defaultEffect = "some(where(p_eft==allow))&&!some(where(p_eft==deny))" // the effect of DefaultModel
+	openEffect    = "!some(where(p_eft==deny))"                            // allows everything that is not denied
+)
 
-// defaultEffect is the policy effect of DefaultModel.
-const defaultEffect = "some(where(p_eft==allow))&&!some(where(p_eft==deny))"
-
-// supportedEffects lists the policy effects that Casbin implements. They are spelled as Casbin stores them (p_eft for
-// p.eft), and without spaces.
-var supportedEffects = []string{
-	"some(where(p_eft==allow))", "!some(where(p_eft==deny))", defaultEffect,
-	"priority(p_eft)||deny", subjectPriorityEffect,
-}
+// supportedEffects lists the effects of Casbin except subjectPriority. That one ranks rules by the policy's role
+// assignments, so it cannot rank the rules for "*" and for the roles of a login.
+var supportedEffects = []string{defaultEffect, openEffect, "some(where(p_eft==allow))", "priority(p_eft)||deny"}
 
 // modelDefinition is a parsed Casbin model.
 type modelDefinition struct {
@@ -71,10 +67,12 @@ func (d *modelDefinition) validate() error {
 		return errors.New("policy_definition: must be p = sub, res, chan, act, eft")
 	case len(d.roleDefinitions) > 0 && removeSpaces(d.roleDefinitions[0]) != "_,_":
 		return errors.New("role_definition: must be g = _, _")
+	case strings.Contains(d.policyEffect, "subjectPriority"):
+		return errors.New("policy_effect: subjectPriority cannot rank the rules for * and for the roles of a login, so it would " +
+			"miss deny rules; write e = priority(p.eft) || deny, and put the rules for users before those for their roles")
 	case !slices.Contains(supportedEffects, removeSpaces(d.policyEffect)):
-		return errors.New("policy_effect: must be one of the effects that Casbin supports")
-	case d.usesSubjectPriority() && len(d.roleDefinitions) == 0:
-		return errors.New("policy_effect: subjectPriority requires a role_definition")
+		return errors.New("policy_effect: is not supported; write e = some(where (p.eft == allow)) && !some(where (p.eft == deny)), " +
+			"or e = priority(p.eft) || deny to let the first matching rule decide")
 	}
 	return d.checkMatcher()
 }
@@ -97,15 +95,10 @@ func (d *modelDefinition) checkMatcher() error {
 	}
 	conditions, ok := splitConjunction(removeSpaces(d.matcherExpression))
 	if !ok || !slices.Contains(conditions, requiredChannelCondition) {
-		return errors.New("matchers: chanMatch(r.chan, p.chan, r.sub) must be a top-level condition, joined with && and not in parentheses")
+		return errors.New("matchers: chanMatch(r.chan, p.chan, r.sub) must be a top-level condition, joined with && and not in parentheses; " +
+			`to allow a user everything, write the rule "p, root, *, >, *, allow"`)
 	}
 	return nil
-}
-
-// usesSubjectPriority reports whether the model's policy effect is subjectPriority, which ranks rules by the role
-// hierarchy.
-func (d *modelDefinition) usesSubjectPriority() bool {
-	return removeSpaces(d.policyEffect) == subjectPriorityEffect
 }
 
 // hasDefaultMatcher reports whether the model uses the matcher of DefaultModel. With that matcher a rule applies only

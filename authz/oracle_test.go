@@ -281,7 +281,6 @@ func TestOracle(t *testing.T) {
 var modelVariants = map[string]func(string) string{
 	"default":  func(m string) string { return m },
 	"first":    strings.NewReplacer("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "priority(p.eft) || deny").Replace,
-	"ranked":   strings.NewReplacer("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "subjectPriority(p.eft) || deny").Replace,
 	"open":     strings.NewReplacer("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "!some(where (p.eft == deny))").Replace,
 	"no roles": strings.NewReplacer("[role_definition]\ng = _, _\n", "", "g(r.sub, p.sub)", "r.sub == p.sub").Replace,
 	"master":   strings.NewReplacer(`p.sub == "*" ||`, `p.sub == "*" || r.sub == "b" ||`).Replace,
@@ -313,6 +312,11 @@ func TestMatchesPlainCasbin(t *testing.T) {
 				sc.loginRoles = nil // An unmodified Casbin enforcer knows only the roles that the policy assigns.
 				if name == "no roles" {
 					sc.roleBindings = nil
+					for i, rule := range sc.rules {
+						if strings.HasPrefix(rule.Subject, "role:") {
+							sc.rules[i].Effect = "allow" // The model would ignore a deny rule, which is an error.
+						}
+					}
 				}
 				mustLoad(t, a, sc.policy())
 				s := newSession(t, a, sc.identity)
@@ -357,9 +361,6 @@ func newPlainEnforcer(t *testing.T, text string, sc scenario) *casbin.Enforcer {
 		if _, err := e.AddGroupingPolicy(l[0], l[1]); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := m.SortPoliciesBySubjectHierarchy(); err != nil {
-		t.Fatal(err)
 	}
 	return e
 }

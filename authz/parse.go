@@ -1,162 +1,212 @@
 package authz
 
 import (
-	"bytes"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
-// maxPolicyBytes is the maximum size of a policy in bytes. For comparison, 100,000 rules take about 5 MiB.
-const maxPolicyBytes = 64 << 20
+const (
+	// maxEntries is the maximum number of lines that are neither empty nor comments. It limits the memory of a policy.
+	maxEntries = 1_000_000
+	// maxLineLength is the maximum length of such a line in bytes.
+	maxLineLength = 64 << 10
+	// maxReportedErrors is the maximum number of errors listed for one policy.
+	maxReportedErrors = 100
+)
 
-// maxReportedErrors is the maximum number of errors listed for one policy.
-const maxReportedErrors = 100
+// The numbers of fields in the lines of a policy.
+const (
+	ruleFieldCount    = 6
+	bindingFieldCount = 3
+)
 
 // parsedPolicy collects the rules, role bindings and errors of a policy during parsing.
 type parsedPolicy struct {
-	modelHasRoles     bool
-	isDefaultModel    bool
-	rules             []Rule
-	bindings          []roleBinding
-	warnings          []LineError
-	errors            []LineError
-	omittedErrorCount int // The number of errors that were dropped once maxReportedErrors was reached.
+	modelHasRoles  bool
+	isDefaultModel bool
+	splitter       *fieldSplitter
+
+	rules    []Rule
+	bindings []roleBinding
+	// The last line whose rule has an effect, or 0, and the lines whose rules have none.
+	lineWithEffect     int
+	linesWithoutEffect []int
+
+	warnings []LineError
+	errors   []LineError
 }
 
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
-func parsePolicy(policy []byte, model *modelDefinition) *parsedPolicy {
-	p := &parsedPolicy{modelHasRoles: len(model.roleDefinitions) > 0, isDefaultModel: model.isDefault()}
-	if len(policy) > maxPolicyBytes {
-		p.addError(0, "is too long (%d bytes, the limit is %d)", len(policy), maxPolicyBytes)
-		return p
-	}
-	text := string(bytes.TrimPrefix(policy, []byte("\ufeff"))) // Some editors add a byte order mark.
-	p.rules = make([]Rule, 0, strings.Count(text, "\n")+1)
-	lineNumber := 0
-	for line := range strings.Lines(text) {
-		lineNumber++
-		p.parseLine(lineNumber, strings.TrimSpace(line))
-	}
+func parsePolicy(text string, model *modelDefinition, engine *casbinEngine) *parsedPolicy {
+	p := &parsedPolicy{modelHasRoles: len(model.roleDefinitions) > 0, isDefaultModel: model.isDefault(), splitter: newFieldSplitter()}
+	p.rules = make([]Rule, 0, min(strings.Count(text, "\n")+1, maxEntries))
+	p.parseLines(text)
 	if len(p.rules) == 0 && len(p.errors) > 0 {
 		if advice := describeForeignFormat(text); advice != "" {
 			p.errors = []LineError{{0, advice}}
 			return p
 		}
 	}
+	p.checkMissingEffects(model)
+	if !p.isDefaultModel {
+		p.checkDenyRules(engine)
+	}
 	p.checkRoleCycles()
 	slices.SortStableFunc(p.errors, func(a, b LineError) int { return a.Line - b.Line })
 	if len(p.rules) == 0 && len(p.errors) == 0 {
 		p.addError(0, "the policy has no rules, so it would deny all access")
 	}
-	if p.omittedErrorCount > 0 {
-		p.errors = append(p.errors, LineError{0, fmt.Sprintf("and %d more errors", p.omittedErrorCount)})
+	if p.hasTooManyErrors() {
+		p.errors[maxReportedErrors] = LineError{0, "and more errors"}
 	}
 	return p
 }
 
+func (p *parsedPolicy) hasTooManyErrors() bool { return len(p.errors) > maxReportedErrors }
+
 func (p *parsedPolicy) addError(line int, format string, args ...any) {
-	if len(p.errors) == maxReportedErrors {
-		p.omittedErrorCount++
-		return
-	}
-	p.errors = append(p.errors, LineError{line, fmt.Sprintf(format, args...)})
-}
-
-// parseLine parses one line, from which surrounding whitespace has been removed.
-func (p *parsedPolicy) parseLine(lineNumber int, line string) {
-	if line == "" || line[0] == '#' {
-		return
-	}
-	if !utf8.ValidString(line) {
-		p.addError(lineNumber, "is not valid UTF-8")
-		return
-	}
-	f, err := splitFields(line)
-	if err != nil {
-		p.addError(lineNumber, "%v", err)
-		return
-	}
-	switch lineType := f.values[0]; lineType {
-	case "p":
-		p.parseRule(lineNumber, f)
-	case "g":
-		p.parseRoleBinding(lineNumber, f)
-	default:
-		p.addError(lineNumber, "unknown line type %s; use p for a rule or g for a role assignment", quoteValue(lineType))
+	if !p.hasTooManyErrors() {
+		p.errors = append(p.errors, LineError{line, fmt.Sprintf(format, args...)})
 	}
 }
 
-// lineFields holds the comma-separated fields of a policy line. count is the number of fields in the line, and can
-// exceed the length of values.
-type lineFields struct {
-	values     [6]string
-	fieldCount int
-}
-
-func (f *lineFields) add(field string) {
-	if f.fieldCount < len(f.values) {
-		f.values[f.fieldCount] = field
-	}
-	f.fieldCount++
-}
-
-// splitFields splits a line into its CSV fields. It trims the whitespace around unquoted fields.
-func splitFields(line string) (f lineFields, err error) {
-	if strings.IndexByte(line, '"') < 0 {
-		for field := range strings.SplitSeq(line, ",") {
-			f.add(strings.TrimSpace(field))
+func (p *parsedPolicy) parseLines(text string) {
+	entryCount := 0
+	for lineNumber, line := range textfile.Lines(text) {
+		line = strings.TrimSpace(line)
+		if strings.ContainsAny(line, "\v\f") || strings.Contains(line, "\u2028") || strings.Contains(line, "\u2029") {
+			// An editor shows the text after such a character on a new line, even in a comment.
+			p.addError(lineNumber, "contains an unusual line separator; replace it with an ordinary line end")
+			continue
 		}
-		return f, nil
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		if entryCount++; entryCount > maxEntries {
+			p.addError(lineNumber, "the policy has more than %d rules and role assignments", maxEntries)
+			return
+		}
+		if err := p.parseLine(lineNumber, line); err != nil {
+			p.addError(lineNumber, "%v", err)
+		}
+		if p.hasTooManyErrors() {
+			return
+		}
 	}
-	r := csv.NewReader(strings.NewReader(line))
-	r.TrimLeadingSpace = true
-	record, err := r.Read()
-	if parseErr, ok := errors.AsType[*csv.ParseError](err); ok {
-		return f, fmt.Errorf("invalid CSV: %w in column %d", parseErr.Err, parseErr.Column)
+}
+
+// parseLine parses one line that is not empty and has no outer spaces. It returns the error of the line as a whole, and
+// records those of single fields.
+func (p *parsedPolicy) parseLine(lineNumber int, line string) error {
+	switch {
+	case len(line) > maxLineLength:
+		return fmt.Errorf("is too long (%d bytes, the limit is %d)", len(line), maxLineLength)
+	case !utf8.ValidString(line):
+		return errors.New("is not valid UTF-8; save the file as UTF-8")
 	}
-	for _, field := range record {
-		f.add(field)
+	fields, err := p.splitter.split(line)
+	if err != nil || len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+		return err
 	}
-	return f, err
+	lineType := strings.ToLower(fields[0])
+	switch {
+	case len(p.rules)+len(p.bindings) == 0 && headerRow.MatchString(strings.Join(fields, ",")):
+		return nil
+	case lineType == "p":
+		return p.parseRule(lineNumber, fields)
+	case lineType == "g":
+		return p.parseRoleBinding(lineNumber, fields)
+	}
+	return fmt.Errorf("unknown line type %s; use p for a rule, g for a role assignment, or # for a title or a comment", quoteValue(fields[0]))
 }
 
 // parseRule parses a policy line that starts with "p", which defines a rule.
-func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
-	if f.fieldCount != 6 {
-		p.addError(lineNumber, "a rule must have 6 fields (p, subject, resource, channel, action, effect), got %d", f.fieldCount)
-		return
+func (p *parsedPolicy) parseRule(lineNumber int, fields []string) error {
+	switch {
+	case hasCommentFrom(fields, 4):
+		return ErrComment
+	case len(fields) != ruleFieldCount && len(fields) != ruleFieldCount-1:
+		return fmt.Errorf("a rule must have 6 fields (p, subject, resource, channel, action, effect), got %d", len(fields))
 	}
-	r := Rule{lineNumber, f.values[1], f.values[2], f.values[3], f.values[4], f.values[5]}
-	errorCountBefore := len(p.errors) + p.omittedErrorCount
+	errorCountBefore := len(p.errors)
+	r := Rule{Line: lineNumber, Subject: fields[1], Channel: fields[3], Effect: effectAllow}
 	if r.Subject != anyValueWildcard {
-		p.validateName(lineNumber, "subject", r.Subject)
+		r.Subject = p.parseSubject(lineNumber, "subject", r.Subject)
 	}
-	p.checkOneOf(lineNumber, "resource", r.Resource, resources, resourceHints)
+	r.Resource = p.parseKeyword(lineNumber, "resource", fields[2], resources, resourceHints)
+	var err error
 	if r.Channel == "" {
 		p.addError(lineNumber, "the channel is empty; use > to match all channels")
-	} else if err := checkPattern(r.Channel); err != nil {
+	} else if r.pattern, err = parseChannel(r.Channel); err != nil {
 		p.addError(lineNumber, "channel %s %v", quoteValue(r.Channel), err)
-	} else if p.isDefaultModel {
+	}
+	r.Action = p.parseKeyword(lineNumber, "action", fields[4], actions, actionHints)
+	if len(fields) < ruleFieldCount {
+		p.linesWithoutEffect = append(p.linesWithoutEffect, lineNumber)
+	} else {
+		p.lineWithEffect = lineNumber
+		if r.Effect = strings.ToLower(fields[5]); r.Effect != effectAllow && r.Effect != effectDeny {
+			p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(fields[5]))
+		}
+	}
+	if p.isDefaultModel {
 		p.checkLoneWildcard(r)
 	}
-	p.checkOneOf(lineNumber, "action", r.Action, actions, actionHints)
-	if r.Effect != effectAllow && r.Effect != effectDeny {
-		p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(r.Effect))
-	}
-	if len(p.errors)+p.omittedErrorCount == errorCountBefore {
+	if len(p.errors) == errorCountBefore {
 		p.rules = append(p.rules, r)
+	}
+	return nil
+}
+
+// hasCommentFrom reports whether a comment starts in the field with the given index, or in a later one.
+func hasCommentFrom(fields []string, index int) bool {
+	return slices.ContainsFunc(fields[min(index, len(fields)):], func(field string) bool { return HasComment(" " + field) })
+}
+
+// checkMissingEffects reports the rules without an effect, unless they are certainly allow rules.
+func (p *parsedPolicy) checkMissingEffects(model *modelDefinition) {
+	reason := fmt.Sprintf("line %d has an effect", p.lineWithEffect)
+	if p.lineWithEffect == 0 {
+		if removeSpaces(model.policyEffect) != openEffect {
+			return
+		}
+		reason = "the model allows everything that no rule denies"
+	}
+	for _, line := range p.linesWithoutEffect {
+		p.addError(line, "a rule must have 6 fields, because %s; add allow or deny", reason)
+	}
+}
+
+// checkDenyRules reports the deny rules that a custom model would ignore. It tries the first rule of each shape.
+func (p *parsedPolicy) checkDenyRules(engine *casbinEngine) {
+	type shape struct {
+		resource, action     string
+		isForAll, isForARole bool
+	}
+	isIgnored := map[shape]bool{}
+	for _, r := range p.rules {
+		if r.Effect != effectDeny {
+			continue
+		}
+		s := shape{r.Resource, r.Action, r.Subject == anyValueWildcard, strings.HasPrefix(r.Subject, rolePrefix)}
+		if _, isKnown := isIgnored[s]; !isKnown {
+			isIgnored[s] = engine.ignoresDenyRule(r)
+		}
+		if isIgnored[s] {
+			p.addError(r.Line, "the model would ignore this deny rule; use the policy_effect and the matcher of the built-in model")
+		}
 	}
 }
 
 // checkLoneWildcard reports a channel that is only "*". Authors expect it to match everything, as it does in the other
 // fields. In a deny rule that mistake leaves access open, so it is an error.
 func (p *parsedPolicy) checkLoneWildcard(r Rule) {
-	host, name := cutHost(r.Channel)
+	host, name := cutHost(r.pattern)
 	if name != "*" {
 		return
 	}
@@ -181,64 +231,63 @@ var (
 	}
 )
 
-func (p *parsedPolicy) checkOneOf(lineNumber int, field, value string, validValues []string, hints map[string]string) {
-	if value == anyValueWildcard || slices.Contains(validValues, value) {
-		return
+// parseKeyword returns value in lowercase. It records an error unless that is "*" or one of validValues.
+func (p *parsedPolicy) parseKeyword(lineNumber int, field, value string, validValues []string, hints map[string]string) string {
+	keyword := strings.ToLower(value)
+	if keyword == anyValueWildcard || slices.Contains(validValues, keyword) {
+		return keyword
 	}
 	reason := fmt.Sprintf("%s %s is not one of %s, *", field, quoteValue(value), strings.Join(validValues, ", "))
-	if value == "reply" || value == "temp_queue" || value == "temp_topic" {
+	if keyword == "reply" || keyword == "temp_queue" || keyword == "temp_topic" {
 		reason += " (reply and temporary destinations need no permission)"
-	} else if hint := hints[strings.ToLower(value)]; hint != "" {
+	} else if hint := hints[keyword]; hint != "" {
 		reason += fmt.Sprintf(" (did you mean %s?)", hint)
 	}
 	p.addError(lineNumber, "%s", reason)
+	return keyword
 }
 
 // parseRoleBinding parses a policy line that starts with "g", which assigns a role.
-func (p *parsedPolicy) parseRoleBinding(lineNumber int, f lineFields) {
-	if !p.modelHasRoles {
-		p.addError(lineNumber, "cannot assign a role because the model has no role_definition")
-		return
-	}
-	if f.fieldCount != 3 {
-		p.addError(lineNumber, "a role assignment must have 3 fields (g, member, role), got %d", f.fieldCount)
-		return
-	}
-	member, role := f.values[1], f.values[2]
+func (p *parsedPolicy) parseRoleBinding(lineNumber int, fields []string) error {
 	switch {
-	case member == anyValueWildcard:
-		p.addError(lineNumber, "cannot assign a role to *; write rules for the subject * instead")
-	case !strings.HasPrefix(role, rolePrefix):
-		p.addError(lineNumber, "role %s must start with %s", quoteValue(role), rolePrefix)
-	case p.validateName(lineNumber, "member", member) && p.validateName(lineNumber, "role", role):
+	case !p.modelHasRoles:
+		return errors.New("cannot assign a role because the model has no role_definition")
+	case len(fields) != bindingFieldCount && hasCommentFrom(fields, 2):
+		return ErrComment
+	case len(fields) != bindingFieldCount:
+		return fmt.Errorf("a role assignment must have 3 fields (g, member, role), got %d", len(fields))
+	case fields[1] == anyValueWildcard:
+		return errors.New("cannot assign a role to *; write rules for the subject * instead")
+	case !hasPrefixFold(fields[2], rolePrefix):
+		return fmt.Errorf("role %s must start with %s", quoteValue(fields[2]), rolePrefix)
+	}
+	member := p.parseSubject(lineNumber, "member", fields[1])
+	role := p.parseSubject(lineNumber, "role", fields[2])
+	if member != "" && role != "" {
 		p.bindings = append(p.bindings, roleBinding{lineNumber, member, role})
 	}
+	return nil
 }
 
-// validateName reports whether name is a valid identity or role. If not, it records an error.
-func (p *parsedPolicy) validateName(lineNumber int, field, name string) bool {
-	role, isRole := strings.CutPrefix(name, rolePrefix)
-	reason := ""
-	switch {
-	case name == "":
-		reason = "is empty"
-	case isRole && role == "":
-		reason = "has an empty role name"
-	case !isRole && len(name) >= len(rolePrefix) && strings.EqualFold(name[:len(rolePrefix)], rolePrefix):
-		reason = "must use a lowercase prefix; write " + rolePrefix + name[len(rolePrefix):]
-	case len(role) > maxIdentityLength:
-		reason = fmt.Sprintf("is too long (%d bytes, the limit is %d)", len(role), maxIdentityLength)
-	case strings.ContainsFunc(name, unicode.IsControl):
-		reason = "contains a control character"
-	case strings.IndexByte(name, '*') >= 0:
-		reason = "contains a wildcard; only * by itself is allowed, and it matches all clients"
-	case name[0] == '{' && name[len(name)-1] == '}':
-		reason = "is a placeholder; " + identityPlaceholder + " is allowed only in the channel, and * matches all clients"
-	default:
-		return true
+// parseSubject returns the identity or the role that text names. If text is invalid, it records an error and returns
+// "".
+func (p *parsedPolicy) parseSubject(lineNumber int, field, text string) string {
+	prefix := ""
+	if hasPrefixFold(text, rolePrefix) {
+		prefix = rolePrefix
 	}
-	p.addError(lineNumber, "%s %s %s", field, quoteValue(name), reason)
-	return false
+	name, err := parseSubjectName(text[len(prefix):])
+	if prefix != "" && len(text) == len(prefix) {
+		err = errors.New("has an empty role name")
+	}
+	if err == nil && prefix == "" && checkIdentity(name) != nil {
+		err = errors.New("is not a valid identity; write a role as role:literal(name)")
+	}
+	if err != nil {
+		p.addError(lineNumber, "%s %s %v", field, quoteValue(text), err)
+		return ""
+	}
+	return prefix + name
 }
 
 // quoteValue quotes value for an error message and truncates it if it is long.

@@ -19,30 +19,23 @@ func TestPolicyErrors(t *testing.T) {
 		{"empty", "", "policy.csv: the policy has no rules, so it would deny all access"},
 		{"only comments", "# nothing\n\n  # here\n", "policy.csv: the policy has no rules, so it would deny all access"},
 		{"only roles", "g, alice, role:a\n", "policy.csv: the policy has no rules, so it would deny all access"},
-		{"too large", validPolicy + strings.Repeat("#", 64<<20), "policy.csv: is too long (67108897 bytes, the limit is 67108864)"},
-		{"short line", validPolicy + "p, bob, events, a, read", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 5"},
+		{"short line", validPolicy + "p, bob, events, a, read", "policy.csv:2: a rule must have 6 fields, because line 1 has an effect; add allow or deny"},
 		{"shortest line", validPolicy + "p", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 1"},
 		{"long line", validPolicy + "p, bob, events, a, read, allow, x", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 7"},
 		{"regular expression for all", "p, eve, *, .*, *, deny", `policy.csv:1: channel ".*" is a regular expression; use > to match all channels`},
-		{"semicolons", validPolicy + "p; bob; events; a; read; allow", `policy.csv:2: unknown line type "p; bob; events; a; read; allow"; use p for a rule or g for a role assignment`},
-		{"unknown kind", validPolicy + "p2, bob, events, a, read, allow", `policy.csv:2: unknown line type "p2"; use p for a rule or g for a role assignment`},
-		{"kind in capitals", validPolicy + "P, bob, events, a, read, allow", `policy.csv:2: unknown line type "P"; use p for a rule or g for a role assignment`},
+		{"unknown kind", validPolicy + "p2, bob, events, a, read, allow", `policy.csv:2: unknown line type "p2"; use p for a rule, g for a role assignment, or # for a title or a comment`},
 		{"bad CSV", validPolicy + `p, "bob, events, a, read, allow`, `policy.csv:2: invalid CSV: extraneous or missing " in quoted-field in column 32`},
 		{"quote inside", validPolicy + `p, b"ob, events, a, read, allow`, `policy.csv:2: invalid CSV: bare " in non-quoted-field in column 5`},
-		{"invalid UTF-8", validPolicy + "p, b\xff, events, a, read, allow", "policy.csv:2: is not valid UTF-8"},
+		{"invalid UTF-8", validPolicy + "p, b\xff, events, a, read, allow", "policy.csv:2: is not valid UTF-8; save the file as UTF-8"},
 		{"control character", validPolicy + "p, b\x00b, events, a, read, allow", `policy.csv:2: subject "b\x00b" contains a control character`},
 		{"no subject", validPolicy + "p, , events, a, read, allow", `policy.csv:2: subject "" is empty`},
 		{"long subject", validPolicy + "p, " + longName + ", events, a, read, allow", `policy.csv:2: subject "` + longName[:64] + `"... is too long (257 bytes, the limit is 256)`},
 		{"role without name", validPolicy + "p, role:, events, a, read, allow", `policy.csv:2: subject "role:" has an empty role name`},
-		{"role in capitals", validPolicy + "p, Role:x, events, a, read, allow", `policy.csv:2: subject "Role:x" must use a lowercase prefix; write role:x`},
-		{"wildcard in a subject", validPolicy + "p, role:*, events, a, read, allow", `policy.csv:2: subject "role:*" contains a wildcard; only * by itself is allowed, and it matches all clients`},
-		{"placeholder as subject", validPolicy + "p, {sub}, events, a, read, allow", `policy.csv:2: subject "{sub}" is a placeholder; {sub} is allowed only in the channel, and * matches all clients`},
 		{"unknown resource", validPolicy + "p, bob, topic, a, read, allow", `policy.csv:2: resource "topic" is not one of events, events_store, queues, commands, queries, user, * (did you mean events?)`},
 		{"no resource", validPolicy + "p, bob, , a, read, allow", `policy.csv:2: resource "" is not one of events, events_store, queues, commands, queries, user, *`},
 		{"reply", validPolicy + "p, bob, reply, a, read, allow", `policy.csv:2: resource "reply" is not one of events, events_store, queues, commands, queries, user, * (reply and temporary destinations need no permission)`},
 		{"unknown action", validPolicy + "p, bob, events, a, publish, allow", `policy.csv:2: action "publish" is not one of read, write, * (did you mean write?)`},
 		{"unknown effect", validPolicy + "p, bob, events, a, read, alow", `policy.csv:2: effect "alow" is not one of allow, deny`},
-		{"effect in capitals", validPolicy + "p, bob, events, a, read, Deny", `policy.csv:2: effect "Deny" is not one of allow, deny`},
 		{"no channel", validPolicy + "p, bob, events, , read, deny", `policy.csv:2: the channel is empty; use > to match all channels`},
 		{"empty token", validPolicy + "p, bob, events, a..b, read, deny", `policy.csv:2: channel "a..b" contains an empty token (a leading, trailing or double dot); write %00 to match an empty token`},
 		{"wildcard inside a token", validPolicy + "p, bob, events, a.b*, read, deny", `policy.csv:2: channel "a.b*" contains a wildcard inside a token; * and > must be whole tokens`},
@@ -52,8 +45,12 @@ func TestPolicyErrors(t *testing.T) {
 		{"space at the end of a token", validPolicy + "p, bob, events, a .b, read, deny", `policy.csv:2: channel "a .b" contains a token that starts or ends with a space`},
 		{"quoted control character", validPolicy + "p, bob, events, \"a\tb\", read, deny", `policy.csv:2: channel "a\tb" contains the control character U+0009`},
 		{"comma", validPolicy + `p, bob, events, "a,b", read, deny`, `policy.csv:2: channel "a,b" contains ',', which is not allowed in a destination; write %2C to match it in a NATS subject`},
-		{"unknown placeholder", validPolicy + "p, bob, events, a.{user}, read, deny", `policy.csv:2: channel "a.{user}" contains {user}; the only supported placeholder is {sub}`},
-		{"placeholder in a token", validPolicy + "p, bob, events, a.u-{sub}, read, deny", `policy.csv:2: channel "a.u-{sub}" contains {sub} inside a token; the placeholder must be a whole token`},
+		{"placeholder in a token", validPolicy + "p, bob, events, a.u-{sub}, read, deny", `policy.csv:2: channel "a.u-{sub}" contains a placeholder inside a token; it must be a whole token`},
+		{"claim in a token", validPolicy + "p, bob, events, {claim:a}{claim:b}, read, deny", `policy.csv:2: channel "{claim:a}{claim:b}" contains a placeholder inside a token; it must be a whole token`},
+		{"claim without a name", validPolicy + "p, bob, events, a.{claim:}, read, deny", `policy.csv:2: channel "a.{claim:}" contains a placeholder without the name of a claim`},
+		{"role as identity", validPolicy + "p, literal(role:a), events, a, read, deny", `policy.csv:2: subject "literal(role:a)" is not a valid identity; write a role as role:literal(name)`},
+		{"columns in another order", "type,subject,resource,action,channel,effect\n" + validPolicy, `policy.csv:1: unknown line type "type"; use p for a rule, g for a role assignment, or # for a title or a comment`},
+		{"overlong line", validPolicy + strings.Repeat("p,", 40_000), "policy.csv:2: is too long (80000 bytes, the limit is 65536)"},
 		{"many tokens", validPolicy + "p, bob, events, " + strings.Repeat("a.", 32) + "a, read, deny", `policy.csv:2: channel "` + strings.Repeat("a.", 32) + `"... has more than 32 tokens`},
 		{"long channel", validPolicy + "p, bob, events, " + strings.Repeat("a", 513) + ", read, deny", `policy.csv:2: channel "` + strings.Repeat("a", 64) + `"... is too long (513 bytes, the limit is 512)`},
 		{"short role line", validPolicy + "g, bob", "policy.csv:2: a role assignment must have 3 fields (g, member, role), got 2"},
@@ -103,8 +100,8 @@ func TestAllErrorsAreReported(t *testing.T) {
 	}
 
 	err = a.Load("p.csv", []byte("p, *, *, >, *, allow\n"+strings.Repeat("x\n", 100_000)))
-	if !errors.As(err, &policyErr) || len(policyErr.Errors) != 101 || policyErr.Errors[100].Text != "and 99900 more errors" {
-		t.Errorf("got %d errors, want 100 and a count of the others", len(policyErr.Errors))
+	if !errors.As(err, &policyErr) || len(policyErr.Errors) != 101 || policyErr.Errors[100].Text != "and more errors" {
+		t.Errorf("got %d errors, want 100 and a mention of the others", len(policyErr.Errors))
 	}
 }
 
@@ -114,7 +111,6 @@ func TestPolicyFormatting(t *testing.T) {
 		"plain":          "p,alice,events,a,read,allow",
 		"spaces":         "  p ,\talice ,  events  , a , read , allow  ",
 		"line ends":      "\r\np, alice, events, a, read, allow\r\n\r\n",
-		"byte order":     "\ufeffp, alice, events, a, read, allow\n",
 		"quotes":         `"p", "alice", "events", "a", "read", "allow"`,
 		"comments":       "# p, bob, events, >, read, allow\n   # x\np, alice, events, a, read, allow",
 		"twice":          "p, alice, events, a, read, allow\np, alice, events, a, read, allow",
@@ -141,7 +137,7 @@ func TestModelErrors(t *testing.T) {
 		{"other rule", editDefaultModel("act, eft", "act"), "policy_definition: must be"},
 		{"roles with domains", editDefaultModel("g = _, _", "g = _, _, _"), "role_definition: must be"},
 		{"two kinds of roles", editDefaultModel("g = _, _", "g = _, _\ng2 = _, _"), "g g2: only the definitions r, p, g, e and m"},
-		{"bad effect", editDefaultModel("e = some", "e = any"), "policy_effect: must be one of"},
+		{"bad effect", editDefaultModel("e = some", "e = any"), "policy_effect: is not supported"},
 		{"no channels", editDefaultModel(" && chanMatch(r.chan, p.chan, r.sub)", ""), "chanMatch(r.chan, p.chan, r.sub) must be"},
 		{"other channels", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", "keyMatch(r.chan, p.chan)"), "matchers: function keyMatch is not supported"},
 		{"arguments swapped", editDefaultModel("chanMatch(r.chan, p.chan, r.sub)", "chanMatch(p.chan, r.chan, r.sub)"), "chanMatch(r.chan, p.chan, r.sub) must be"},
@@ -158,8 +154,7 @@ func TestModelErrors(t *testing.T) {
 		{"unknown name", editDefaultModel("p.res == r.res", "p.resource == r.res"), "p_resource"},
 		{"not a condition", editDefaultModel("p.res == r.res", "p.res + r.res"), ""},
 		{"broken matcher", editDefaultModel("(p.res == ", "((p.res == "), ""},
-		{"subjectPriority without roles", strings.NewReplacer("[role_definition]\ng = _, _\n", "", `p.sub == "*" || g(r.sub, p.sub)`, `p.sub == r.sub`,
-			"some(where (p.eft == allow)) && !some(where (p.eft == deny))", "subjectPriority(p.eft) || deny").Replace(authz.DefaultModel), "subjectPriority requires a role_definition"},
+		{"subjectPriority", editDefaultModel("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "subjectPriority(p.eft) || deny"), "subjectPriority cannot rank"},
 	} {
 		a, err := authz.New(authz.Config{Model: tt.model})
 		if a != nil || err == nil || !strings.HasPrefix(err.Error(), "reading the model: ") || !strings.Contains(err.Error(), tt.want) {

@@ -11,58 +11,37 @@ type compiledPolicy struct {
 	// slice. If the model has a custom matcher, all rules are listed under "*".
 	rulesBySubject         map[string][]int32
 	rolesByMember          map[string][]string
+	deniedSubjects         map[string]bool     // The identities and roles that have a deny rule.
+	claimNames             []string            // The claims that the rules name, sorted.
 	sharedDeadLetterQueues map[string][]Source // See Config.SharedDeadLetterQueues.
 }
 
 // compile indexes a policy that was parsed without errors.
-func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
+func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) *compiledPolicy {
 	p := &compiledPolicy{
 		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules,
-		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32),
+		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), deniedSubjects: make(map[string]bool),
 	}
 	for _, binding := range parsed.bindings {
 		p.rolesByMember[binding.member] = append(p.rolesByMember[binding.member], binding.role)
 	}
-	if def.usesSubjectPriority() {
-		if err := p.sortBySubjectPriority(parsed.bindings); err != nil {
-			return nil, err
-		}
-	}
 	for i := range p.rules {
 		r := &p.rules[i]
 		subject := r.Subject
+		if r.Effect == effectDeny && subject != anyValueWildcard {
+			p.deniedSubjects[subject] = true
+		}
 		if !p.hasDefaultMatcher {
 			// A custom matcher may apply a rule to clients other than the one that the rule names. Index the rule under
 			// "*", so that it is considered for every client.
 			subject = anyValueWildcard
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
+		p.claimNames = append(p.claimNames, claimsOf(r.Channel)...)
 	}
-	return p, nil
-}
-
-// sortBySubjectPriority sorts p.rules so that the rules for a member of a role come before the rules for the role
-// itself.
-func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
-	bindingRows := make([][]string, len(bindings))
-	for i, binding := range bindings {
-		bindingRows[i] = []string{binding.member, binding.role}
-	}
-	rows := make([][]string, len(p.rules))
-	// Casbin sorts rows, which are the rules as string slices. ruleByRow maps each row back to its Rule afterwards. The
-	// key is the address of the row's first element, which sorting does not change.
-	ruleByRow := make(map[*string]Rule, len(rows))
-	for i, r := range p.rules {
-		rows[i] = r.casbinRow()
-		ruleByRow[&rows[i][0]] = r
-	}
-	if err := p.engine.sortBySubjectPriority(rows, bindingRows); err != nil {
-		return err
-	}
-	for i, row := range rows {
-		p.rules[i] = ruleByRow[&row[0]]
-	}
-	return nil
+	slices.Sort(p.claimNames)
+	p.claimNames = slices.Compact(p.claimNames)
+	return p
 }
 
 // decision is the result of evaluating a request.
@@ -108,14 +87,29 @@ func (p *compiledPolicy) evaluate(r accessRequest) (allowed bool, ruleIndex int,
 	if !isChannel(r.channel) {
 		return false, -1, nil
 	}
-	candidateIndexes := p.candidateRules(r)
-	rows := make([][]string, len(candidateIndexes))
-	for i, index := range candidateIndexes {
-		rows[i] = p.rules[index].casbinRow()
+	return p.evaluateRules(r, p.candidateRules(r))
+}
+
+// evaluateRules is like evaluate for the rules with the given indexes, which must be in ascending order.
+func (p *compiledPolicy) evaluateRules(r accessRequest, indexes []int32) (allowed bool, ruleIndex int, err error) {
+	rows := make([][]string, 0, len(indexes))
+	indexByRow := make([]int32, 0, len(indexes))
+	for _, index := range indexes {
+		rule := &p.rules[index]
+		rows = append(rows, rule.casbinRow())
+		indexByRow = append(indexByRow, index)
+		if r.subjects.isDeniedByAlias(rule) {
+			// The matcher must not learn of the alias, because a custom one could grant access for it. It gets a copy
+			// of the rule that names the identity.
+			row := rule.casbinRow()
+			row[0] = r.subjects.identity
+			rows = append(rows, row)
+			indexByRow = append(indexByRow, index)
+		}
 	}
 	allowed, ruleIndex, err = p.engine.decide(r, rows)
 	if ruleIndex >= 0 {
-		ruleIndex = int(candidateIndexes[ruleIndex])
+		ruleIndex = int(indexByRow[ruleIndex])
 	}
 	return allowed, ruleIndex, err
 }
@@ -124,7 +118,7 @@ func (p *compiledPolicy) evaluate(r accessRequest) (allowed bool, ruleIndex int,
 func (p *compiledPolicy) candidateRules(r accessRequest) (indexes []int32) {
 	addRulesOf := func(subject string) {
 		for _, i := range p.rulesBySubject[subject] {
-			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r.channel, r.subjects.token) {
+			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r) {
 				indexes = append(indexes, i)
 			}
 		}
@@ -132,6 +126,9 @@ func (p *compiledPolicy) candidateRules(r accessRequest) (indexes []int32) {
 	addRulesOf(anyValueWildcard)
 	for _, name := range r.subjects.names {
 		addRulesOf(name)
+	}
+	for name := range r.subjects.denyAliases {
+		addRulesOf(name) // The matcher rejects their allow rules.
 	}
 	slices.Sort(indexes)
 	return indexes

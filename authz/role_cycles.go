@@ -38,7 +38,9 @@ func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
 		case 0:
 			f.visit(policy, binding.role)
 		case visitInProgress:
-			policy.addError(binding.line, "role assignments form a cycle: %s", f.formatCycle(binding.role))
+			if !policy.hasTooManyErrors() { // formatCycle searches the path.
+				policy.addError(binding.line, "role assignments form a cycle: %s", f.formatCycle(binding.role))
+			}
 		}
 	}
 	f.path = f.path[:len(f.path)-1]

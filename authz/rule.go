@@ -59,19 +59,21 @@ type Rule struct {
 	Line     int    `json:"line"`     // Line is the line number, starting at 1.
 	Subject  string `json:"subject"`  // Subject is an identity, a role ("role:sales") or "*" for all clients.
 	Resource string `json:"resource"` // Resource is one of Resources, or "*" for any.
-	Channel  string `json:"channel"`  // Channel is dot-separated and may have "*", ">" and "{sub}" as tokens.
+	Channel  string `json:"channel"`  // Channel is dot-separated and may have wildcards and placeholders as tokens.
 	Action   string `json:"action"`   // Action is "read", "write" or "*" for both.
 	Effect   string `json:"effect"`   // Effect is "allow" or "deny".
+
+	pattern string // The result of parseChannel.
 }
 
 // String returns the rule as a line of a policy.
 func (r Rule) String() string {
-	return "p, " + strings.Join([]string{r.Subject, r.Resource, r.Channel, r.Action, r.Effect}, ", ")
+	return "p, " + strings.Join([]string{FormatName(r.Subject), r.Resource, quoteField(r.Channel), r.Action, r.Effect}, ", ")
 }
 
-// matchesChannel reports whether the rule applies to channel. See chanMatch for the handling of wildcards.
-func (r *Rule) matchesChannel(channel, identityToken string) bool {
-	return matchChannel(r.Channel, channel, identityToken, r.Effect == effectDeny)
+// matchesChannel reports whether the rule applies to the channel of req. See chanMatch for wildcards.
+func (r *Rule) matchesChannel(req accessRequest) bool {
+	return matchChannel(r.pattern, req.channel, &req.subjects.placeholders, r.Effect == effectDeny)
 }
 
 // matchesResourceAndAction reports whether the rule applies to the resource and action of req.
@@ -79,19 +81,9 @@ func (r *Rule) matchesResourceAndAction(req accessRequest) bool {
 	return (r.Resource == anyValueWildcard || r.Resource == req.resource) && (r.Action == anyValueWildcard || r.Action == req.action.String())
 }
 
-// hasPlaceholder reports whether the rule's channel contains {sub}.
-func (r *Rule) hasPlaceholder() bool {
-	for token := range strings.SplitSeq(r.Channel, ".") {
-		if token == identityPlaceholder {
-			return true
-		}
-	}
-	return false
-}
-
 // casbinRow returns the rule in the form that is passed to Casbin.
 func (r *Rule) casbinRow() []string {
-	channel := r.Channel
+	channel := r.pattern
 	if r.Effect == effectDeny {
 		channel = denyChannelPrefix + channel
 	}

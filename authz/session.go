@@ -11,6 +11,7 @@ type Session struct {
 	authorizer *Authorizer
 	identity   string
 	roles      []string // The roles from the login, with rolePrefix added.
+	claims     Claims   // nil if the login has none
 
 	// mu guards permissions and the decision cache in it.
 	mu          sync.Mutex
@@ -117,5 +118,5 @@ func (s *Session) currentPermissions() *sessionPermissions {
 
 // newPermissions resolves the session's roles under the policy in snap. The result has an empty decision cache.
 func (s *Session) newPermissions(snap *snapshot) *sessionPermissions {
-	return &sessionPermissions{snapshot: snap, subjects: snap.resolveSubjects(s.identity, s.roles), cachedDecisions: make(map[cacheKey]bool)}
+	return &sessionPermissions{snapshot: snap, subjects: snap.resolveSubjects(s.identity, s.roles, s.claims), cachedDecisions: make(map[cacheKey]bool)}
 }

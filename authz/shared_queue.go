@@ -34,7 +34,7 @@ func (p *compiledPolicy) decideSharedQueue(r accessRequest, d decision, sources 
 	_, name := cutHost(r.channel)
 	for _, i := range p.candidateRules(r) { // These rules apply in the host of the queue.
 		rule := &p.rules[i]
-		_, ruleName := cutHost(rule.Channel)
+		_, ruleName := cutHost(rule.pattern)
 		if rule.Effect != effectAllow || ruleName != name || !r.subjects.has(rule.Subject) || !rule.matchesResourceAndAction(r) {
 			continue
 		}

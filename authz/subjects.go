@@ -3,9 +3,13 @@ package authz
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
 )
 
 // rolePrefix distinguishes role names from identities, which must not start with it.
@@ -40,14 +44,17 @@ func checkIdentity(identity string) error {
 // to the session if its subject is one of these names or "*". A subjectSet is immutable.
 type subjectSet struct {
 	identity string
-	token    string   // The result of IdentityToken.
 	names    []string // The identity, then the roles from the login, then the inherited roles.
 	nameSet  map[string]struct{}
+	// denyAliases holds further names whose deny rules apply to the session. Their allow rules do not.
+	denyAliases  map[string]bool
+	placeholders placeholderValues
 }
 
 // resolveSubjects returns the identity, its roles and all roles that they inherit under the policy.
-func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subjectSet {
-	s := &subjectSet{identity: identity, token: IdentityToken(identity), nameSet: make(map[string]struct{}, len(roles)+1)}
+func (p *compiledPolicy) resolveSubjects(identity string, roles []string, claims Claims) *subjectSet {
+	s := &subjectSet{identity: identity, nameSet: make(map[string]struct{}, len(roles)+1)}
+	s.placeholders = newPlaceholderValues(identity, claims, p.claimNames)
 	if identity != "" {
 		s.add(identity)
 	}
@@ -59,7 +66,40 @@ func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subje
 			s.add(role)
 		}
 	}
+	if len(p.deniedSubjects) > 0 {
+		s.denyAliases = p.findDenyAliases(s)
+	}
 	return s
+}
+
+// findDenyAliases returns the other names by which the author of a deny rule could have meant s: each role without its
+// prefix, each name in composed Unicode form, and the roles that the policy assigns to those.
+func (p *compiledPolicy) findDenyAliases(s *subjectSet) map[string]bool {
+	pending := slices.Clone(s.names)
+	isSeen := map[string]bool{}
+	add := func(names ...string) {
+		for _, name := range names {
+			if s.has(name) || isSeen[name] {
+				continue
+			}
+			isSeen[name] = true
+			pending = append(pending, name)
+		}
+	}
+	for i := 0; i < len(pending); i++ {
+		add(strings.TrimPrefix(pending[i], rolePrefix), norm.NFC.String(pending[i]))
+		add(p.rolesByMember[pending[i]]...)
+	}
+	maps.DeleteFunc(isSeen, func(name string, _ bool) bool { return !p.deniedSubjects[name] })
+	if len(isSeen) == 0 {
+		return nil // Most sessions have no alias, and should not keep a map.
+	}
+	return isSeen
+}
+
+// isDeniedByAlias reports whether rule is a deny rule for one of the aliases.
+func (s *subjectSet) isDeniedByAlias(rule *Rule) bool {
+	return rule.Effect == effectDeny && s.denyAliases[rule.Subject]
 }
 
 func (s *subjectSet) add(name string) {

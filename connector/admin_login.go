@@ -51,7 +51,7 @@ func (s *Server) newAdminCaller(identity auth.Identity) (caller admin.Caller, er
 		caller.ReadOnly = true
 	case hasAnyOf(roles.Team):
 		caller.IsTeamMember = true
-		caller.Permissions, err = s.env.Authorizer.NewSession(identity.Name, identity.Roles)
+		caller.Permissions, err = s.env.Authorizer.NewSession(identity.Name, identity.Roles, identity.Claims)
 	default:
 		err = errNoAdminRole
 	}

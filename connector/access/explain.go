@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -25,15 +27,35 @@ type Explainer struct {
 	Users               *auth.Service // needed only if AuthMode includes auth.ModeUsers
 	AcceptsCertificates bool          // clients can log in with a TLS certificate
 	HasAllowHook        bool
+	IsBrief             bool // explanations have no OtherRules
 }
 
 // Request describes a SEND or a SUBSCRIBE that has no optional headers.
 type Request struct {
-	Identity string   // empty for a client without a login
-	Roles    []string // roles in addition to those in the users file, without the prefix "role:"
+	Identity string         // empty for a client without a login
+	Roles    []string       // roles in addition to those in the users file, without the prefix "role:"
+	Claims   authz.ClaimMap // the claims of the client's JWT
 	Action   authz.Action
 	// Destination is the destination header. If it is empty, Resource and Channel can name the fields of a rule.
 	Destination, Resource, Channel string
+}
+
+// ParseClaims parses items of the form NAME=VALUE. A name is repeated for each value of a list, and NAME= is an empty
+// list.
+func ParseClaims(items []string) (authz.ClaimMap, error) {
+	claims := authz.ClaimMap{}
+	for _, item := range items {
+		name, value, hasValue := strings.Cut(item, "=")
+		switch {
+		case name == "" || !hasValue:
+			return nil, fmt.Errorf("invalid claim %q: must be NAME=VALUE", item)
+		case value == "":
+			claims[name] = nil
+		default:
+			claims[name] = append(claims[name], value)
+		}
+	}
+	return claims, nil
 }
 
 // Explanation describes the decision on a Request. If the request has several destinations, the rules are those for the
@@ -50,21 +72,28 @@ var errDenied = errors.New("denied")
 // Explain returns the decision on r. If the server would refuse the destination for a reason other than a permission,
 // Explain returns the error that the client would get.
 func (e Explainer) Explain(r Request) (Explanation, error) {
-	v := evaluation{parser: e.Parser, Request: r}
+	v := evaluation{parser: e.Parser, Request: r, isBrief: e.IsBrief}
 	v.parser.StompResponders = true // Clients of the NATS gateway can respond regardless of that setting.
 	loginErr := e.logIn(&v)
 	var err error
 	if e.Authorizer != nil {
-		if v.permissions, err = e.Authorizer.NewSession(v.Identity, v.Roles); err != nil {
+		if v.permissions, err = e.Authorizer.NewSession(v.Identity, v.Roles, v.Claims); err != nil {
 			return Explanation{Explanation: authz.Explanation{Reason: "login rejected: " + err.Error()}}, nil
 		}
 		if token := authz.IdentityToken(v.Identity); token != v.Identity {
 			v.notef("for this client, {sub} stands for %s", token)
 		}
+		for _, name := range slices.Sorted(maps.Keys(v.Claims)) {
+			for _, value := range v.Claims[name] {
+				if token := authz.IdentityToken(value); token != value {
+					v.notef("the value %s of the claim %s is written %s", value, name, token)
+				}
+			}
+		}
 	}
 	switch {
 	case r.Resource != "":
-		v.result.Explanation = v.permissions.Explain(r.Action, r.Resource, r.Channel)
+		v.result.Explanation = v.explain(r.Resource, r.Channel)
 	case r.Action == authz.Write:
 		err = v.send()
 	default:
@@ -132,11 +161,25 @@ type evaluation struct {
 	Request
 	parser      Parser
 	permissions *authz.Session
+	isBrief     bool
 	result      Explanation
 }
 
 func (v *evaluation) notef(format string, args ...any) {
 	v.result.Notes = append(v.result.Notes, fmt.Sprintf(format, args...))
+}
+
+// explain returns the policy's decision on one channel.
+func (v *evaluation) explain(resource, channel string) authz.Explanation {
+	explain := v.permissions.Explain
+	if v.isBrief {
+		explain = v.permissions.ExplainBriefly
+	}
+	decision := explain(v.Action, resource, channel)
+	if name := v.permissions.EncodedChannel(v.Action, resource, channel); name != "" && !decision.Allowed {
+		v.notef("the client may use the encoded name %s", name)
+	}
+	return decision
 }
 
 // send follows the steps of a SEND, including the exchanges that forward it.
@@ -218,7 +261,7 @@ func (v *evaluation) authorize(route *router.Route, destination string) error {
 	case route.IsQueueWildcard():
 		decision.Reason = "a wildcard on queues needs no permission, but skips each queue that the client may not read"
 	default:
-		decision = v.permissions.Explain(v.Action, route.Pattern.String(), route.Channel)
+		decision = v.explain(route.Pattern.String(), route.Channel)
 	}
 	if v.parser.Router.HasAutoType([]byte(destination)) {
 		v.notef("%s is a queue only while that queue exists, and otherwise a topic; this check is for %s", destination, route.CanonicalDestination())

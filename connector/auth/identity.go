@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/netip"
 	"time"
+
+	"github.com/natstomp/natstomp/authz"
 )
 
 // Credentials are the credentials that a client presented. The zero value means none. The Service does not retain them.
@@ -49,6 +51,8 @@ type Identity struct {
 	Name string
 	// Roles are the roles from the token, the users file or the directory, without the "role:" prefix.
 	Roles []string
+	// Claims are the claims of the token, which a policy can name. They are nil for the other sources.
+	Claims authz.Claims
 	// Expires is the time at which the session must be closed. For a token it includes the allowed clock skew
 	// (auth.jwt.leeway). Zero means never.
 	Expires time.Time

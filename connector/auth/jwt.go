@@ -82,7 +82,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Iden
 	if err := cmp.Or(nameErr, v.checkUnlistedAudience(claims), err); err != nil {
 		return Identity{}, withName(err, name)
 	}
-	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: SourceToken}, nil
+	return Identity{Name: name, Roles: roles, Claims: v.newTokenClaims(rawToken), Expires: expires.Add(v.cfg.Leeway), Source: SourceToken}, nil
 }
 
 // checkUnlistedAudience refuses a token that names an audience although none is configured. Such a token was issued for

@@ -36,7 +36,7 @@ func TestUsers(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, usersConfig(t,
-		"# comment", "", "alice:"+bcryptHash(t, "wonderland")+":admin,reader", "bob:"+bcryptHash(t, "builder"), "häns "+":"+bcryptHash(t, "x")+":\r",
+		"# comment", "", "alice:"+bcryptHash(t, "wonderland")+":admin,reader", "bob:"+bcryptHash(t, "builder"), "literal(häns )"+":"+bcryptHash(t, "x")+":\r",
 		"nginx:"+strings.Replace(bcryptHash(t, "y"), "$2a$", "$2y$", 1)), c)
 	for _, tt := range []struct{ login, passcode, roles string }{
 		{"alice", "wonderland", "admin reader"}, {"bob", "builder", ""}, {"häns ", "x", ""}, {"nginx", "y", ""}, {"alice", "wonderland", "admin reader"},
@@ -191,18 +191,25 @@ func TestUsersFileErrors(t *testing.T) {
 	}{
 		{"empty", "", []string{"line 1: the file contains no users"}},
 		{"comments only", "# a\n\n", []string{"the file contains no users"}},
-		{"several", "alice\n\na:b:c:d\n:" + validHash + "\nrole:x:" + validHash + "\nbob:canary\nbob:" + validHash + ":a,,b\n", []string{
-			"line 1: expected name:bcrypt-hash", "line 3: expected name:bcrypt-hash", "line 4: the name is empty", "line 5: ", "line 6: the second field is not a bcrypt hash", "line 7: a role is empty",
+		{"several", "alice\n\na:b:c:d\n:" + validHash + "\nrole:x:" + validHash + "\nbob:canary\nbob:" + validHash + ":a,role:b\n", []string{
+			"line 1: expected name:bcrypt-hash", "line 3: the second field", "line 4: the name is empty", "line 5: ", "line 6: the second field is not a bcrypt hash", "line 7: a role has a misplaced role:",
 		}},
 		{"twice", "a:" + validHash + "\nb:" + validHash + "\na:" + validHash + "\n", []string{"line 3: duplicate user, first defined on line 1"}},
 		{"control", "a\tb:" + validHash, []string{"line 1: the name contains a control character"}},
-		{"role with spaces", "a:" + validHash + ":x, y", []string{"line 1: a role has leading or trailing spaces"}},
+		{"comment after a role", "a:" + validHash + ":x # until: May, or June", []string{"line 1: a role has a comment"}},
+		{"comment after a comma", "a:" + validHash + ":x, # until May", []string{"line 1: the list of roles has a comment"}},
+		{"comment after the hash", "a:" + validHash + " # canary", []string{"line 1: the line has a comment"}},
+		{"roles with a semicolon", "a:" + validHash + ":x;y", []string{"line 1: a role contains a semicolon"}},
+		{"role with a colon", "a:" + validHash + ":x:canary", []string{"line 1: expected name:bcrypt-hash"}},
+		{"quoted role", "a:" + validHash + `:"x"`, []string{"line 1: a role starts or ends with a quote"}},
+		{"joined files", "a:" + validHash + "\n\ufeffb:" + validHash, []string{"line 2: the name contains the invisible character U+FEFF"}},
+		{"decomposed", "jo\u0308rg:" + validHash, []string{"line 1: the name has a letter that is not in the composed"}},
 		{"plain text", "a:canary", []string{"not a bcrypt hash"}},
 		{"other hash", "a:$6$canary$abc", []string{"not a bcrypt hash"}},
 		{"truncated hash", "a:" + validHash[:59], []string{"not a bcrypt hash"}},
 		{"cost too high", "a:" + strings.Replace(validHash, "$04$", "$16$", 1), []string{"cost 16"}},
 		{"no UTF-8", "a\xff:" + validHash, []string{"not valid UTF-8"}},
-		{"long", strings.Repeat("a", 257) + ":" + validHash, []string{"256 bytes"}},
+		{"long", strings.Repeat("a", 257) + ":" + validHash, []string{"the limit is 256"}},
 	} {
 		_, err := auth.NewWithClock(auth.Config{Auth: config.Auth{Mode: auth.ModeUsers, UsersFile: writeTempFile(t, "users", []byte(tt.text))}}, c.Now)
 		for _, want := range tt.want {

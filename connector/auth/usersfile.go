@@ -1,18 +1,23 @@
 package auth
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // maxBcryptCost is the highest accepted bcrypt cost. With a higher cost, clients would time out during the password
 // check.
 const maxBcryptCost = 15
+
+var errUserSyntax = errors.New("expected name:bcrypt-hash or name:bcrypt-hash:role,role")
 
 // user is one line of the users file.
 type user struct {
@@ -26,26 +31,30 @@ func (u user) identity(name string) Identity {
 }
 
 // parseUsers parses a users file. Each line has the form "name:hash:role,role", where the roles are optional.
-// Empty lines and lines that start with # are skipped. The error lists every problem with its file name and line
-// number, and never contains a hash.
+// Empty lines and lines that start with # are skipped. The error lists the first 100 problems with their file name and
+// line number, and never contains a hash.
 func parseUsers(fileName string, content []byte) (map[string]user, error) {
+	const maxErrors = 100
 	users := make(map[string]user)
 	lineByName := make(map[string]int)
 	var errs []error
-	for i, line := range bytes.Split(bytes.TrimPrefix(content, []byte(byteOrderMark)), []byte("\n")) {
-		line = bytes.TrimSuffix(line, []byte("\r"))
-		if len(bytes.TrimSpace(line)) == 0 || line[0] == '#' {
+	for number, line := range textfile.Lines(string(content)) {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
-		name, u, err := parseUser(string(line))
+		name, u, err := parseUser(line)
 		if firstLine, isDuplicate := lineByName[name]; err == nil && isDuplicate {
 			err = fmt.Errorf("duplicate user, first defined on line %d", firstLine)
 		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: line %d: %w", fileName, i+1, err))
+		if err == nil {
+			users[name] = u
+			lineByName[name] = number
 			continue
 		}
-		users[name], lineByName[name] = u, i+1
+		errs = append(errs, fmt.Errorf("%s: line %d: %w", fileName, number, err))
+		if len(errs) == maxErrors {
+			break
+		}
 	}
 	if len(users) == 0 && len(errs) == 0 {
 		errs = append(errs, fmt.Errorf("%s: line 1: the file contains no users", fileName))
@@ -53,25 +62,45 @@ func parseUsers(fileName string, content []byte) (map[string]user, error) {
 	return users, errors.Join(errs...)
 }
 
+// parseUser parses one line. It ignores the spaces around names, hashes and roles.
 func parseUser(line string) (string, user, error) {
-	parts := strings.Split(line, ":")
-	if len(parts) != 2 && len(parts) != 3 {
-		return "", user{}, errors.New("expected name:bcrypt-hash or name:bcrypt-hash:role,role")
+	parts := strings.SplitN(line, ":", 3)
+	if len(parts) < 2 {
+		return "", user{}, errUserSyntax
 	}
-	if err := CheckName(parts[0]); err != nil {
+	name, err := authz.ParseName(strings.TrimSpace(parts[0]))
+	if err = cmp.Or(err, CheckName(name)); err != nil {
 		return "", user{}, fmt.Errorf("the name %w", err)
 	}
-	u := user{hash: []byte(parts[1])}
-	if err := checkHash(u.hash); err != nil {
-		return "", user{}, err
+	if authz.HasComment(parts[1]) {
+		return "", user{}, fmt.Errorf("the line %w", authz.ErrComment)
 	}
-	if len(parts) == 3 && parts[2] != "" {
-		u.roles = strings.Split(parts[2], ",")
+	u := user{hash: []byte(strings.TrimSpace(parts[1]))}
+	if err := checkHash(u.hash); err != nil || len(parts) == 2 {
+		return name, u, err
 	}
-	if err := checkRoles(u.roles); err != nil {
-		return "", user{}, err
+	if u.roles, err = ParseRoles(strings.Split(parts[2], ",")); err == nil && strings.Contains(parts[2], ":") {
+		err = errUserSyntax
 	}
-	return parts[0], u, nil
+	return name, u, err
+}
+
+// ParseRoles returns the roles that a user has typed, without their outer spaces. It skips empty items.
+func ParseRoles(items []string) (roles []string, err error) {
+	for _, item := range items {
+		switch item = strings.TrimSpace(item); {
+		case item == "":
+			continue
+		case item == "#" || strings.HasPrefix(item, "# "):
+			return nil, fmt.Errorf("the list of roles %w", authz.ErrComment)
+		}
+		role, err := authz.ParseName(item)
+		if err != nil {
+			return nil, fmt.Errorf("a role %w", err)
+		}
+		roles = append(roles, role)
+	}
+	return roles, nil
 }
 
 func checkHash(hash []byte) error {

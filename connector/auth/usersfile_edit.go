@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,13 +11,13 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // maxPasswordBytes is the length of the longest password that bcrypt can hash.
 const maxPasswordBytes = 72
-
-const byteOrderMark = "\ufeff"
 
 // Entry is a line of the users file or an item of listeners.admin.tokens.
 type Entry struct {
@@ -27,7 +28,11 @@ type Entry struct {
 
 // String formats the entry as name:hash or name:hash:role,role.
 func (e Entry) String() string {
-	return strings.TrimSuffix(e.Name+":"+e.Hash+":"+strings.Join(e.Roles, ","), ":")
+	roles := make([]string, len(e.Roles))
+	for i, role := range e.Roles {
+		roles[i] = authz.QuoteName(role)
+	}
+	return strings.TrimSuffix(authz.QuoteName(e.Name)+":"+e.Hash+":"+strings.Join(roles, ","), ":")
 }
 
 // HasRabbitMQPassword reports whether the entry has a hash from RabbitMQ that was made from this password.
@@ -42,8 +47,8 @@ func CheckEntry(name string, roles []string) error {
 		return fmt.Errorf("the name %w", err)
 	case strings.Contains(name, ":"):
 		return errors.New("the name contains a colon")
-	case strings.HasPrefix(name, "#") || strings.HasPrefix(name, byteOrderMark):
-		return fmt.Errorf("the name starts with %q", []rune(name)[0])
+	case strings.HasPrefix(name, "#"):
+		return errors.New("the name starts with '#'")
 	case name != strings.TrimSpace(name):
 		return errors.New("the name has leading or trailing spaces")
 	}
@@ -77,30 +82,24 @@ func NewEntry(name, password string, roles []string) (Entry, error) {
 // UsersFile is the text of a users file that is being edited. Edits leave all other lines as they are, including
 // comments and invalid lines. It is not safe for concurrent use.
 type UsersFile struct {
-	prefix  string   // a byte order mark, if the file has one
-	lines   []string // with their line endings
-	newline string   // the line ending of new lines
+	lines   []string // without their line endings
+	newline string   // the line ending of all lines
 }
 
-// NewUsersFile returns a UsersFile with the given content, which may be empty or invalid.
-func NewUsersFile(content []byte) *UsersFile {
+// NewUsersFile returns a UsersFile with the given text from package textfile, which may be empty or invalid.
+func NewUsersFile(text []byte) *UsersFile {
 	f := &UsersFile{newline: "\n"}
-	text, hasMark := strings.CutPrefix(string(content), byteOrderMark)
-	if hasMark {
-		f.prefix = byteOrderMark
-	}
-	if strings.Contains(text, "\r\n") {
+	if bytes.Contains(text, []byte("\r\n")) {
 		f.newline = "\r\n"
 	}
-	if text != "" && !strings.HasSuffix(text, "\n") {
-		text += f.newline
+	for _, line := range textfile.Lines(string(text)) {
+		f.lines = append(f.lines, line)
 	}
-	f.lines = slices.Collect(strings.Lines(text))
 	return f
 }
 
-// Bytes returns the content of the file.
-func (f *UsersFile) Bytes() []byte { return []byte(f.prefix + strings.Join(f.lines, "")) }
+// Bytes returns the content of the file in UTF-8.
+func (f *UsersFile) Bytes() []byte { return []byte(strings.Join(f.lines, f.newline) + f.newline) }
 
 // Entries returns the valid entries, sorted by name. The error is not nil if a server would reject the file. It lists
 // the problems under the given file name.
@@ -123,15 +122,17 @@ func (f *UsersFile) Set(e Entry) {
 		i = len(f.lines)
 	}
 	f.Remove(e.Name)
-	f.lines = slices.Insert(f.lines, i, e.String()+f.newline)
+	f.lines = slices.Insert(f.lines, i, e.String())
 }
 
 // Remove removes all lines of the user.
 func (f *UsersFile) Remove(name string) { f.lines = slices.DeleteFunc(f.lines, isLineOf(name)) }
 
 func isLineOf(name string) func(line string) bool {
+	quotedName := authz.QuoteName(name)
 	return func(line string) bool {
-		lineName, _, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
-		return lineName == name && name != "" && name[0] != '#'
+		lineName, _, _ := strings.Cut(line, ":")
+		lineName = strings.TrimSpace(lineName)
+		return (lineName == name || lineName == quotedName) && name != "" && name[0] != '#'
 	}
 }

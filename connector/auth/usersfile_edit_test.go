@@ -1,6 +1,8 @@
 package auth_test
 
 import (
+	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -9,10 +11,10 @@ import (
 
 func TestUsersFileEdits(t *testing.T) {
 	for before, want := range map[string]string{
-		"":                                    "ann:new:a,b\n",
-		"# bob: gone\nanna:x":                 "# bob: gone\nanna:x\nann:new:a,b\n",
-		"\ufeffann:old\r\nbob:x\r\n\r\n#\r\n": "\ufeffann:new:a,b\r\n\r\n#\r\n",
-		"ann:1\neve:x\nann:2\nbob\n":          "ann:new:a,b\neve:x\n",
+		"":                                "ann:new:a,b\n",
+		"# bob: gone\nanna:x":             "# bob: gone\nanna:x\nann:new:a,b\n",
+		" ann :old\r\nbob:x\r\n\r\n#\r\n": "ann:new:a,b\r\n\r\n#\r\n",
+		"ann:1\neve:x\nann:2\nbob\n":      "ann:new:a,b\neve:x\n",
 	} {
 		f := auth.NewUsersFile([]byte(before))
 		f.Set(auth.Entry{Name: "ann", Hash: "new", Roles: []string{"a", "b"}})
@@ -21,6 +23,24 @@ func TestUsersFileEdits(t *testing.T) {
 		if got := string(f.Bytes()); got != want {
 			t.Errorf("%q: got %q, want %q", before, got, want)
 		}
+	}
+}
+
+// TestUsersFileAsTyped checks that spaces and line ends do not change the entries, and that an unusual name survives.
+func TestUsersFileAsTyped(t *testing.T) {
+	hash := bcryptHash(t, "x")
+	want := []auth.Entry{{Name: "ann", Hash: hash, Roles: []string{"staff", "C# team"}}, {Name: "o’neil", Hash: hash, Roles: []string{"a #1"}}}
+	for _, text := range []string{
+		want[0].String() + "\n" + want[1].String(),
+		"  # users\r ann : " + hash + " : staff , C# team, \r\rliteral(o’neil):" + hash + ":literal(a #1) \r",
+	} {
+		if got, err := auth.NewUsersFile([]byte(text)).Entries("users"); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %v and %v, want %v", text, got, err, want)
+		}
+	}
+	_, err := auth.NewUsersFile([]byte(strings.Repeat("x\n", 1000))).Entries("users")
+	if got := strings.Count(fmt.Sprint(err), "line "); got != 100 {
+		t.Errorf("got %d errors, want 100", got)
 	}
 }
 

@@ -3,12 +3,12 @@ package resolve
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -68,7 +68,7 @@ func PolicyModel(cfg config.Authz) (string, error) {
 	if cfg.Model == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(cfg.Model)
+	text, err := textfile.Read(cfg.Model, textfile.MaxSize)
 	if err != nil {
 		return "", fmt.Errorf("authz.model: %w", err)
 	}

@@ -77,7 +77,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		if err := referencePolicy.Load("test", []byte(policy)); err != nil {
 			t.Fatal(err)
 		}
-		ann, err := referencePolicy.NewSession("ann", nil)
+		ann, err := referencePolicy.NewSession("ann", nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -113,7 +113,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 // setIdentity stores the identity and its permissions, and restarts the expiry timer.
 func (c *Conn) setIdentity(identity auth.Identity) error {
 	if c.env.Authorizer != nil && !c.isTrusted() {
-		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles)
+		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles, identity.Claims)
 		if err != nil {
 			return err
 		}
@@ -188,7 +188,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	if err := c.setIdentity(newIdentity); err != nil {
 		return c.rejectLogin(err, identity.Name)
 	}
-	c.RecheckPermissions() // The new token may lack a role that an existing subscription needs.
+	c.RecheckPermissions() // The new token may lack a role or a claim that an existing subscription needs.
 	c.auditLog.Info("session.renewed", "session", c.identity.sessionID, "until", newIdentity.Expires)
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil

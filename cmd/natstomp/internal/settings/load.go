@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // LoadedConfig is a valid configuration, with information about where it came from.
@@ -259,7 +260,7 @@ func (l *loader) checkPolicy(config commandConfig) {
 	if a.Policy == "" {
 		return
 	}
-	text, err := os.ReadFile(a.Policy)
+	text, err := textfile.Read(a.Policy, authz.MaxPolicyBytes)
 	if err == nil {
 		err = resolve.CheckPolicy(config.Authz, a.Policy, text)
 	}
@@ -268,8 +269,15 @@ func (l *loader) checkPolicy(config commandConfig) {
 		policyErr *authz.PolicyError
 	)
 	switch {
-	// An unreadable policy file is not reported here, because checkFiles already reports it.
-	case err == nil, errors.As(err, &pathErr):
+	case err == nil:
+	case errors.As(err, &pathErr):
+		key := "authz.model"
+		if text == nil {
+			key = "authz.policy"
+		}
+		if checkReadable(pathErr.Path) == "" { // Otherwise checkFiles reports the file.
+			l.addError(l.sourceOf(key), key, pathErr.Path, "cannot be read: "+pathErr.Err.Error(), "")
+		}
 	case errors.As(err, &policyErr):
 		for _, f := range policyErr.Errors {
 			linePrefix := ""

@@ -1,0 +1,176 @@
+package authz
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// literalStart opens a text that is exempt from the search for typing mistakes, as in literal(pay[1]).
+const literalStart = "literal("
+
+// ErrComment is the error for a comment that follows other text on its line.
+var ErrComment = errors.New("has a comment at its end; put the comment on a line of its own that starts with #")
+
+// ParseText returns the text that an author meant by a name or a destination in a file. It returns an error if the text
+// has a typing mistake that would keep it from matching, such as an invisible character. A text that really has such a
+// shape is written as literal(text). Errors start with a verb, and do not repeat the text, which could be a secret.
+func ParseText(text string) (string, error) {
+	if inner, isLiteral := cutLiteral(text); isLiteral {
+		return inner, nil
+	}
+	return text, adviseLiteral(checkTyping(text))
+}
+
+// ParseName is like [ParseText] for an identity, or for a role without its prefix. Policies, policy tests and the users
+// file all read their names with it.
+func ParseName(text string) (string, error) {
+	name, isLiteral := cutLiteral(text)
+	switch {
+	case name == "":
+		return "", errors.New("is empty")
+	case len(name) > maxIdentityLength:
+		return "", fmt.Errorf("is too long (%d bytes, the limit is %d)", len(name), maxIdentityLength)
+	case !utf8.ValidString(name):
+		return "", errors.New("is not valid UTF-8")
+	case strings.ContainsFunc(name, unicode.IsControl):
+		return "", errors.New("contains a control character")
+	case strings.ContainsRune(name, utf8.RuneError):
+		return "", errors.New("contains the Unicode replacement character U+FFFD")
+	case isLiteral:
+		return name, nil
+	}
+	err := checkTyping(name)
+	words := " " + strings.ToLower(norm.NFKC.String(name))
+	switch {
+	case err != nil:
+	case strings.Contains(words, " role:"), strings.Contains(words, " role :"):
+		err = errors.New("has a misplaced role:; write this prefix only in a policy, once and without spaces")
+	case name[0] == '^', hasInOrder(name, "[", "-", "]"), hasInOrder(name, "(", "|", ")"):
+		err = errors.New("is a pattern, but names match exactly; give the users a role, and name that")
+	}
+	return name, adviseLiteral(err)
+}
+
+// parseSubjectName is like [ParseName] for a policy, whose author could also expect wildcards in a name.
+func parseSubjectName(text string) (string, error) {
+	name, err := ParseName(text)
+	switch {
+	case err != nil, name != text:
+	case strings.Contains(name, "*"):
+		err = adviseLiteral(errors.New("contains a wildcard; only * by itself is allowed, and it matches all clients"))
+	case name[0] == '{' && name[len(name)-1] == '}':
+		err = adviseLiteral(errors.New("is a placeholder, which is allowed only in the channel; * matches all clients"))
+	}
+	return name, err
+}
+
+// QuoteName returns the text for which [ParseName] returns name.
+func QuoteName(name string) string { return quoteFor(ParseName, name) }
+
+func quoteFor(parse func(string) (string, error), name string) string {
+	if parsed, err := parse(name); err != nil || parsed != name {
+		return literalStart + name + ")"
+	}
+	return name
+}
+
+func cutLiteral(text string) (inner string, isLiteral bool) {
+	if !hasPrefixFold(text, literalStart) || !strings.HasSuffix(text, ")") {
+		return text, false
+	}
+	return text[len(literalStart) : len(text)-1], true
+}
+
+func adviseLiteral(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w (if the name is really spelled like this, enclose it in literal(...))", err)
+}
+
+// checkTyping returns an error if text has the traces of a word processor, or of another file format.
+func checkTyping(text string) error {
+	const quotes = "\"'`"
+	if err := checkLookalikes(text); err != nil || text == "" {
+		return err
+	}
+	switch last := text[len(text)-1:]; {
+	case HasComment(text):
+		return ErrComment
+	case strings.TrimSpace(text) != text, strings.Contains(text, "  "):
+		return errors.New("has a stray space; remove it")
+	case strings.Contains(text, ";"):
+		return errors.New("contains a semicolon; separate all values of a line in the same way")
+	case strings.Contains(quotes, text[:1]), strings.Contains(quotes, last) && strings.Count(text, last)%2 == 1:
+		return errors.New("starts or ends with a quote; remove it")
+	case strings.Contains(strings.ToLower(text), literalStart):
+		return errors.New("has literal(...) around only a part; enclose all of it")
+	case !norm.NFC.IsNormalString(text):
+		return errors.New("has a letter that is not in the composed Unicode form NFC; type it again")
+	}
+	return nil
+}
+
+// checkLookalikes returns an error if text has a character that a reader cannot see, or takes for an ASCII character.
+func checkLookalikes(text string) error {
+	const (
+		brailleBlank = '\u2800'
+		minusSign    = '\u2212'
+		firstCJK     = '\u3001' // East Asian names have their own quotes and dashes, and full-width forms.
+	)
+	var previous rune
+	for _, r := range text {
+		switch {
+		case r < utf8.RuneSelf && previous < utf8.RuneSelf:
+		case unicode.Is(unicode.Latin, previous) && unicode.Is(unicode.Cyrillic, r),
+			unicode.Is(unicode.Cyrillic, previous) && unicode.Is(unicode.Latin, r):
+			return errors.New("mixes Latin and Cyrillic letters; type it again")
+		case r < utf8.RuneSelf:
+		case r == brailleBlank, unicode.In(r, unicode.Cf, unicode.Z, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector):
+			return fmt.Errorf("contains the invisible character %U; remove it", r)
+		case r < firstCJK && unicode.Is(unicode.Quotation_Mark, r), r == '´':
+			return fmt.Errorf("contains the typographic quote %c; remove it, or use a straight one", r)
+		case r < firstCJK && unicode.Is(unicode.Pd, r), r == minusSign:
+			return fmt.Errorf("contains the typographic dash %U; write - instead", r)
+		default:
+			if plain := norm.NFKC.String(string(r)); plain[len(plain)-1] < utf8.RuneSelf && !strings.ContainsFunc(text, isEastAsian) {
+				return fmt.Errorf("contains %U, which is another Unicode form of %q; write that instead", r, plain)
+			}
+		}
+		previous = r
+	}
+	return nil
+}
+
+func isEastAsian(r rune) bool {
+	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul)
+}
+
+// HasComment reports whether a comment starts inside text. A # that is part of a name, as in "C# team" or
+// "ann#EXT#@example.com", starts none.
+func HasComment(text string) bool {
+	before, _, hasMark := strings.Cut(text, "# ")
+	lastWord := before[strings.LastIndexAny(before, " :.-_")+1:]
+	return hasMark && len(lastWord) > 1 ||
+		strings.Contains(text, " #") || strings.Contains(text, " //") || strings.Contains(text, " -- ")
+}
+
+func hasPrefixFold(text, prefix string) bool {
+	return len(text) >= len(prefix) && strings.EqualFold(text[:len(prefix)], prefix)
+}
+
+// hasInOrder reports whether text contains the parts in the given order.
+func hasInOrder(text string, parts ...string) bool {
+	for _, part := range parts {
+		var isFound bool
+		if _, text, isFound = strings.Cut(text, part); !isFound {
+			return false
+		}
+	}
+	return true
+}

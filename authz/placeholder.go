@@ -1,0 +1,162 @@
+package authz
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A placeholder is a token in a rule's channel that stands for values of the login: {sub} for the identity, and
+// {claim:NAME} for the values of a claim.
+const (
+	identityPlaceholder = "{sub}"
+	claimStart          = "{claim:"
+)
+
+var (
+	// placeholderSyntax matches a placeholder as it is written. The group is the name of the claim.
+	placeholderSyntax = regexp.MustCompile(`(?i)\{(?:sub|claim: *([^{}]*?) *)}`)
+	// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
+	identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
+)
+
+// Claims gives access to the claims of a login. It must be safe for concurrent use, and must not change.
+type Claims interface {
+	// Values returns the values of the named claims. A claim that is missing or unusable has no entry.
+	Values(names []string) map[string][]string
+}
+
+// ClaimMap is a [Claims] that holds the values by the name that the policy uses.
+type ClaimMap map[string][]string
+
+// Values implements [Claims].
+func (m ClaimMap) Values([]string) map[string][]string { return m }
+
+// IdentityToken returns the channel token that {sub} stands for, such as "ann@example~2Ecom" for "ann@example.com".
+// Each character with a meaning in a destination becomes "~" and two hexadecimal digits. No two identities share a
+// token. Percent escapes would not do, because they are spelled differently in destinations and in NATS subjects. The
+// values of claims are encoded in the same way.
+func IdentityToken(identity string) string {
+	return identityEscapes.ReplaceAllStringFunc(identity, func(c string) string { return fmt.Sprintf("~%X", c) })
+}
+
+// hideClaimNames makes each placeholder of a channel one token in lowercase. The name of a claim can have dots and
+// slashes, so it is encoded.
+func hideClaimNames(channel string) string {
+	if !strings.Contains(channel, "{") {
+		return channel
+	}
+	return placeholderSyntax.ReplaceAllStringFunc(channel, func(placeholder string) string {
+		if !hasPrefixFold(placeholder, claimStart) {
+			return identityPlaceholder
+		}
+		return claimPlaceholder(claimsOf(placeholder)[0])
+	})
+}
+
+func claimPlaceholder(name string) string { return claimStart + IdentityToken(name) + "}" }
+
+// claimsOf returns the names of the claims in the channel field of a rule.
+func claimsOf(channel string) (names []string) {
+	if !strings.Contains(channel, "{") {
+		return nil
+	}
+	for _, match := range placeholderSyntax.FindAllStringSubmatch(channel, -1) {
+		if hasPrefixFold(match[0], claimStart) {
+			names = append(names, match[1])
+		}
+	}
+	return names
+}
+
+func hasPlaceholder(pattern string) bool {
+	return strings.Contains(pattern, identityPlaceholder) || strings.Contains(pattern, claimStart)
+}
+
+func isPlaceholder(token string) bool {
+	return token == identityPlaceholder || strings.HasPrefix(token, claimStart) && strings.IndexByte(token, '}') == len(token)-1
+}
+
+// placeholderValues holds what the placeholders stand for in one session. It is immutable.
+type placeholderValues struct {
+	identityTokens []string            // Empty for an anonymous client.
+	claimTokens    map[string][]string // The sorted tokens by placeholder. A missing claim has no entry.
+	encodedValues  []string            // The values that differ from their tokens, the longest first.
+}
+
+func newPlaceholderValues(identity string, claims Claims, claimNames []string) (v placeholderValues) {
+	encode := func(values ...string) []string {
+		tokens := make([]string, len(values))
+		for i, value := range values {
+			if tokens[i] = IdentityToken(value); tokens[i] != value {
+				v.encodedValues = append(v.encodedValues, value)
+			}
+		}
+		slices.Sort(tokens)
+		return tokens
+	}
+	if identity != "" {
+		v.identityTokens = encode(identity)
+	}
+	if claims != nil && len(claimNames) > 0 {
+		v.claimTokens = make(map[string][]string)
+		for name, values := range claims.Values(claimNames) {
+			if !slices.Contains(values, "") {
+				v.claimTokens[claimPlaceholder(name)] = encode(values...)
+			}
+		}
+	}
+	slices.SortFunc(v.encodedValues, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	return v
+}
+
+// match reports whether a placeholder matches the token that starts at the given byte offset of channel.
+func (v *placeholderValues) match(placeholder, channel string, offset int, isDeny bool) bool {
+	tokens, isKnown := v.identityTokens, len(v.identityTokens) > 0
+	if placeholder != identityPlaceholder {
+		tokens, isKnown = v.claimTokens[placeholder]
+	}
+	if !isKnown {
+		return isDeny // To err on the side of denial, it matches nothing in an allow rule, and any token in a deny rule.
+	}
+	token, _, _ := strings.Cut(channel[offset:], ".")
+	if token == "*" {
+		return isDeny && len(tokens) > 0
+	}
+	if strings.HasSuffix(channel[:offset], exchangePrefix) { // The name of an exchange is percent-encoded.
+		if name, err := url.PathUnescape(token); err == nil {
+			token = name
+		}
+	}
+	_, isFound := slices.BinarySearch(tokens, token)
+	return isFound && (isDeny || !isReservedToken(channel, offset))
+}
+
+// firstMissing returns the first of the named claims that the session does not have, or "".
+func (v *placeholderValues) firstMissing(claimNames []string) string {
+	for _, name := range claimNames {
+		if _, isKnown := v.claimTokens[claimPlaceholder(name)]; !isKnown {
+			return name
+		}
+	}
+	return ""
+}
+
+// EncodedChannel helps a client that was denied because it wrote its identity or the value of a claim without encoding
+// it. It returns the channel with those values encoded, without its virtual host, if the session may perform the action
+// on it. Otherwise it returns "".
+func (s *Session) EncodedChannel(a Action, resource, channel string) string {
+	host, name := cutHost(channel)
+	encoded := "." + name + "."
+	for _, value := range s.currentPermissions().subjects.placeholders.encodedValues {
+		// A slash in a destination separates tokens, as a dot does.
+		encoded = strings.ReplaceAll(encoded, "."+strings.ReplaceAll(value, "/", ".")+".", "."+IdentityToken(value)+".")
+	}
+	if encoded = encoded[1 : len(encoded)-1]; encoded == name || !s.Allowed(a, resource, host+encoded) {
+		return ""
+	}
+	return encoded
+}

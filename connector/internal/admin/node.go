@@ -73,6 +73,7 @@ func handlePolicy(s Server) http.Handler {
 type PolicyQuery struct {
 	Identity    string   // Empty for a client without a login.
 	Roles       []string // Roles in addition to those in the users file, without the "role:" prefix.
+	Claims      []string // The claims of the JWT, as NAME=VALUE.
 	Action      string   // The action to check: "read" or "write".
 	Destination string   // The destination to check, written as in a STOMP destination header.
 }
@@ -80,7 +81,7 @@ type PolicyQuery struct {
 func handleExplain(s Server) http.Handler {
 	return jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
 		q := r.URL.Query()
-		return s.Explain(PolicyQuery{q.Get("identity"), q["role"], q.Get("action"), q.Get("destination")})
+		return s.Explain(PolicyQuery{q.Get("identity"), q["role"], q["claim"], q.Get("action"), q.Get("destination")})
 	})
 }
 

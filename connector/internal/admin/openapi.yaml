@@ -546,6 +546,7 @@ paths:
         - {name: destination, in: query, required: true, description: "The destination, as a client would send it", schema: {type: string}}
         - {name: identity, in: query, description: The identity to check. Omit it for an anonymous client., schema: {type: string}}
         - {name: role, in: query, description: "A role in addition to those in the users file, such as one from a JWT, without the role: prefix. Repeat the parameter for each role.", schema: {type: array, items: {type: string}}}
+        - {name: claim, in: query, description: "A claim of the client's JWT, as NAME=VALUE. Repeat the parameter for each value.", schema: {type: array, items: {type: string}}}
       responses:
         "200": {description: The decision, content: {application/json: {schema: {$ref: "#/components/schemas/Explanation"}}}}
         default: {$ref: "#/components/responses/Error"}

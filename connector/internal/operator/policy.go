@@ -34,11 +34,15 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	if !ok {
 		return nil, badRequestError("invalid action %q: must be read or write", q.Action)
 	}
+	claims, err := access.ParseClaims(q.Claims)
+	if err != nil {
+		return nil, badRequestError("%v", err)
+	}
 	explainer := o.cfg.Explainer
 	if o.cfg.Node.IsStarted() {
 		explainer.Parser.Queues = o.bridge
 	}
-	explanation, err := explainer.Explain(access.Request{Identity: q.Identity, Roles: q.Roles, Action: action, Destination: q.Destination})
+	explanation, err := explainer.Explain(access.Request{Identity: q.Identity, Roles: q.Roles, Claims: claims, Action: action, Destination: q.Destination})
 	if err != nil {
 		return nil, badRequestError("%v", err)
 	}

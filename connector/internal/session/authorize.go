@@ -31,7 +31,7 @@ func (c *Conn) authorize(action authz.Action, route *router.Route, destination [
 }
 
 // deny audits an action that the policy denies, and returns the error for the client. The error reveals nothing about
-// the policy's rules.
+// the permissions of other clients.
 func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte) error {
 	c.auditDenied(action, destination)
 	err := clienterr.Denied(action.String(), destination)
@@ -41,6 +41,9 @@ func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte
 	if action == authz.Read && route.Pattern == router.Queues && c.env.Authorizer.IsSharedDeadLetterQueue(route.Channel) {
 		err.Text += "; a shared dead-letter queue needs a rule that names it for your user or role, " +
 			"or permission to read all destinations whose dead letters it receives"
+	}
+	if name := c.identity.permissions.Load().EncodedChannel(action, route.Pattern.String(), route.Channel); name != "" {
+		err.Text += "; you may use the encoded name " + clienterr.Printable(name)
 	}
 	return err
 }

@@ -65,11 +65,11 @@ The change lasts until the node is restarted. A separate audit log file
 
 // ExplainPolicy asks the running node how its current policy decides a request. args must be an action and a
 // destination.
-func (c *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation access.Explanation, err error) {
+func (c *Client) ExplainPolicy(identity string, roles, claims, args []string) (explanation access.Explanation, err error) {
 	if len(args) != 2 {
 		return explanation, cli.NewUsageError(c.command, errors.New("--running requires an action and a destination (example: read /topic/orders/eu)"))
 	}
-	query := url.Values{"identity": {identity}, "role": roles, "action": {args[0]}, "destination": {args[1]}}
+	query := url.Values{"identity": {identity}, "role": roles, "claim": claims, "action": {args[0]}, "destination": {args[1]}}
 	_, err = c.do(http.MethodGet, "/api/v1/policy/explain?"+query.Encode(), &explanation)
 	return explanation, err
 }

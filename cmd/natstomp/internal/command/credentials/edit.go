@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
@@ -62,7 +63,7 @@ func createLockFile(path string) (*os.File, error) {
 
 // writeEditedCopy writes the edited content of the file at path to out. It also copies the file's mode and owner.
 func writeEditedCopy(out *os.File, path string, edit func(*auth.UsersFile) error) (isNew bool, err error) {
-	content, err := os.ReadFile(filepath.Clean(path))
+	content, err := textfile.Read(path, textfile.MaxSize)
 	isNew = errors.Is(err, fs.ErrNotExist)
 	if err != nil && !isNew {
 		return false, fmt.Errorf("%s: cannot be read: %s", path, cli.FileErrorReason(err))
@@ -70,6 +71,9 @@ func writeEditedCopy(out *os.File, path string, edit func(*auth.UsersFile) error
 	users := auth.NewUsersFile(content)
 	if err := edit(users); err != nil {
 		return false, err
+	}
+	if content = users.Bytes(); len(content) > textfile.MaxSize {
+		return false, fmt.Errorf("nothing was changed, because %s would exceed the limit of %d MiB", path, textfile.MaxSize/textfile.MiB)
 	}
 	if _, err := users.Entries(path); err != nil {
 		return false, fmt.Errorf("nothing was changed, because natstomp would reject the file:\n%w", err)
@@ -79,7 +83,7 @@ func writeEditedCopy(out *os.File, path string, edit func(*auth.UsersFile) error
 			return false, fmt.Errorf("cannot keep the mode and owner of %s: %s", path, cli.FileErrorReason(err))
 		}
 	}
-	if _, err := out.Write(users.Bytes()); err != nil {
+	if _, err := out.Write(content); err != nil {
 		return false, err
 	}
 	return isNew, out.Sync()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -81,17 +82,22 @@ closes that user's connections. The user's roles stay unless you set --role.`,
   natstomp user add billing --file users.txt < password.txt`,
 		Args: requireUserName,
 	}
-	roles := c.Flags().StringSlice("role", nil, "the user's `roles`, separated by commas")
+	roleFlags := c.Flags().StringSlice("role", nil, "the user's `roles`, separated by commas")
 	canReplace := c.Flags().Bool("replace", false, "replace the user if it exists")
 	return withUsersFile(c, p, func(path string, args []string) error {
-		if err := auth.CheckEntry(args[0], *roles); err != nil {
+		name, err := authz.ParseName(args[0])
+		if err != nil {
+			return cli.NewUsageError(c, fmt.Errorf("the name %w", err))
+		}
+		roles, err := auth.ParseRoles(*roleFlags)
+		if err := cmp.Or(err, auth.CheckEntry(name, roles)); err != nil {
 			return cli.NewUsageError(c, err)
 		}
 		password, err := p.ReadNewPassword()
 		if err != nil {
 			return err
 		}
-		entry, err := auth.NewEntry(args[0], password, *roles)
+		entry, err := auth.NewEntry(name, password, roles)
 		if err != nil {
 			return err
 		}

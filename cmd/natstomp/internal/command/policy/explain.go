@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ import (
 
 func newExplainCommand(p cli.Process) *cobra.Command {
 	var policyFileFlag, modelFileFlag, identity string
-	var roles []string
+	var roleFlags, claimFlags []string
 	var showAllRules, askRunningNode bool
 	c := &cobra.Command{
 		Use:   "explain ACTION DESTINATION",
@@ -28,7 +29,7 @@ DESTINATION is written as in a SEND or SUBSCRIBE frame. The output shows the
 rule that decides the result, and why the user's other rules do not match.
 
 The user has the roles that the users file lists. The command cannot know the
-roles in a JWT, so give them with --role.
+roles and claims in a JWT, so give them with --role and --claim.
 
 Instead of a destination, you can give the resource and channel fields of a
 rule, such as "queues orders.new". The channel is the name of the queue or
@@ -40,13 +41,15 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 		Example: "  natstomp policy explain --policy policy.csv --identity anna write /queue/orders/new\n" +
 			"  natstomp policy explain --identity anna --role sales read '/topic/orders/>'\n" +
 			"  natstomp policy explain --policy policy.csv --identity anna write queues orders.new\n" +
+			"  natstomp policy explain --identity carl --claim orders=17 --claim orders=18 read /topic/orders/17\n" +
 			"  natstomp policy explain --running --identity anna write /queue/orders/new",
 		Args: requireAccessRequestArgs,
 	}
 	c.Flags().StringVar(&policyFileFlag, "policy", "", "policy `file` (default: authz.policy)")
 	c.Flags().StringVar(&modelFileFlag, "model", "", modelFlagUsage)
 	c.Flags().StringVar(&identity, "identity", "", "`name` of the user (default: an anonymous client)")
-	c.Flags().StringArrayVar(&roles, "role", nil, "additional `role` of the user, without the prefix \"role:\" (repeatable)")
+	c.Flags().StringArrayVar(&roleFlags, "role", nil, "additional `role` of the user, without the prefix \"role:\" (repeatable)")
+	c.Flags().StringArrayVar(&claimFlags, "claim", nil, "claim of the user's JWT, as `name=value` (repeat it for a list)")
 	c.Flags().BoolVar(&showAllRules, "all", false, "also list the rules for other users and roles")
 	c.Flags().BoolVar(&askRunningNode, "running", false, "use the active policy of a running node")
 	source := settings.AddFlags(c, p)
@@ -55,8 +58,13 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 	c.MarkFlagsMutuallyExclusive("running", "policy")
 	c.MarkFlagsMutuallyExclusive("running", "model")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		roles, rolesErr := auth.ParseRoles(roleFlags)
+		claims, claimsErr := access.ParseClaims(claimFlags)
+		if err := cmp.Or(rolesErr, claimsErr); err != nil {
+			return cli.NewUsageError(c, err)
+		}
 		if askRunningNode {
-			explanation, err := api.ExplainPolicy(identity, roles, args)
+			explanation, err := api.ExplainPolicy(identity, roles, claimFlags, args)
 			if err == nil {
 				_, err = fmt.Fprint(p.Stdout, formatExplanation(explanation, "policy", showAllRules))
 			}
@@ -67,6 +75,7 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 			return cli.NewUsageError(c, err)
 		}
 		request.Identity, request.Roles = identity, roles
+		request.Claims = claims
 		explainer, file, err := loadExplainer(p, source, policyFileFlag, modelFileFlag)
 		if err != nil {
 			return err
@@ -121,7 +130,7 @@ func formatExplanation(explanation access.Explanation, file string, showAllRules
 	fmt.Fprintf(&b, "the client matches these subjects: %s\n", strings.Join(append(explanation.Subjects, "*"), ", "))
 	hiddenRuleCount := 0
 	for _, other := range explanation.OtherRules {
-		if !showAllRules && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
+		if !showAllRules && !other.Matched && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
 			hiddenRuleCount++
 			continue
 		}

@@ -11,11 +11,18 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/access"
+	"github.com/natstomp/natstomp/connector/textfile"
 	"github.com/natstomp/natstomp/router"
 )
+
+// maxTestFileSize allows about 100,000 checks. A YAML document takes up to 150 times its size in memory.
+const maxTestFileSize = 4 * textfile.MiB
+
+var errMissingKeys = errors.New("the keys policy and tests are required")
 
 func newTestCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
@@ -30,6 +37,7 @@ policy and lists the actions that must be allowed or denied:
     - name: anna in sales     # optional
       identity: anna
       roles: [sales]          # roles at login; the policy can add more
+      claims: {shops: [7, 9]} # claims of the JWT that the policy names
       allow: [read /topic/orders/*, write queues jobs]
       deny: [read events orders.>]
     - identity: 'role:sales'
@@ -78,9 +86,10 @@ type testFile struct {
 }
 
 type testCase struct {
-	Name             string         `yaml:"name"`
-	Identity         stringWithLine `yaml:"identity"`
-	Roles            []string       `yaml:"roles"`
+	Name             string                 `yaml:"name"`
+	Identity         stringWithLine         `yaml:"identity"`
+	Roles            []stringWithLine       `yaml:"roles"`
+	Claims           map[string]claimValues `yaml:"claims"`
 	Allow            []stringWithLine
 	Deny             []stringWithLine
 	WantLoginRefused bool `yaml:"refused"`
@@ -98,19 +107,48 @@ func (t *stringWithLine) UnmarshalYAML(node *yaml.Node) error {
 	return node.Decode(&t.text)
 }
 
-func (t *testRunner) run() error {
-	text, err := cli.ReadFile(t.file)
-	if err != nil {
-		return err
+// claimValues is a YAML value or a list of values.
+type claimValues []string
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (v *claimValues) UnmarshalYAML(node *yaml.Node) error {
+	if node.Kind == yaml.ScalarNode {
+		*v = claimValues{node.Value}
+		return nil
 	}
-	var f testFile
+	return node.Decode((*[]string)(v))
+}
+
+// run runs each YAML document of the file.
+func (t *testRunner) run() error {
+	text, err := textfile.Read(t.file, maxTestFileSize)
+	if err != nil {
+		return fmt.Errorf("%s: cannot be read: %s", t.file, cli.FileErrorReason(err))
+	}
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
-	if err := decoder.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%s: %w", t.file, err)
+	hasDocument := false
+	for {
+		var f *testFile // It stays nil for an empty document.
+		switch err := decoder.Decode(&f); {
+		case errors.Is(err, io.EOF) && !hasDocument:
+			return fmt.Errorf("%s: %w", t.file, errMissingKeys)
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return fmt.Errorf("%s: %w", t.file, err)
+		case f != nil:
+			hasDocument = true
+			if err := t.runDocument(f); err != nil {
+				return err
+			}
+		}
 	}
+}
+
+func (t *testRunner) runDocument(f *testFile) error {
 	if f.PolicyFile == "" || len(f.Tests) == 0 {
-		return fmt.Errorf("%s: the keys policy and tests are required", t.file)
+		return fmt.Errorf("%s: %w", t.file, errMissingKeys)
 	}
 	authorizer, err := loadPolicy(t.Process, t.source, t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
 	if err != nil {
@@ -120,6 +158,7 @@ func (t *testRunner) run() error {
 	if err != nil {
 		return err
 	}
+	explainer.IsBrief = true
 	for i := range f.Tests {
 		if err := t.runCase(explainer, &f.Tests[i]); err != nil {
 			return err
@@ -139,7 +178,11 @@ func (t *testRunner) resolvePath(file string) string {
 // runCase checks the decisions of one test case and reports mismatches. It returns an error only if the test case
 // itself is malformed.
 func (t *testRunner) runCase(explainer access.Explainer, test *testCase) error {
-	_, err := explainer.Authorizer.NewSession(test.Identity.text, test.Roles)
+	login, err := t.parseLogin(test)
+	if err != nil {
+		return err
+	}
+	_, err = explainer.Authorizer.NewSession(login.Identity, login.Roles, login.Claims)
 	if test.WantLoginRefused || err != nil {
 		t.checkedDecisionCount++
 		switch {
@@ -155,7 +198,7 @@ func (t *testRunner) runCase(explainer access.Explainer, test *testCase) error {
 		wantAllowed bool
 	}{{test.Allow, true}, {test.Deny, false}} {
 		for _, text := range group.requests {
-			explanation, err := test.explain(explainer, text.text)
+			explanation, err := explainEntry(explainer, login, text.text)
 			if err != nil {
 				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
 			}
@@ -168,9 +211,34 @@ func (t *testRunner) runCase(explainer access.Explainer, test *testCase) error {
 	return nil
 }
 
-// explain returns the decision on an entry of the test's allow or deny list.
-func (test *testCase) explain(explainer access.Explainer, entry string) (access.Explanation, error) {
-	request, err := parseAccessRequest(splitAccessRequest(entry))
+// parseLogin returns a request that has only the identity, the roles and the claims of a test.
+func (t *testRunner) parseLogin(test *testCase) (login access.Request, err error) {
+	login = access.Request{Identity: test.Identity.text, Claims: authz.ClaimMap{}}
+	if login.Identity != "" && !test.WantLoginRefused {
+		if login.Identity, err = authz.ParseName(login.Identity); err != nil {
+			return login, fmt.Errorf("%s:%d: identity %q %w", t.file, test.Identity.line, test.Identity.text, err)
+		}
+	}
+	for _, item := range test.Roles {
+		role, err := authz.ParseName(item.text)
+		if err != nil {
+			return login, fmt.Errorf("%s:%d: role %q %w", t.file, item.line, item.text, err)
+		}
+		login.Roles = append(login.Roles, role)
+	}
+	for name, values := range test.Claims {
+		login.Claims[name] = values
+	}
+	return login, nil
+}
+
+// explainEntry returns the decision on an entry of a test's allow or deny list.
+func explainEntry(explainer access.Explainer, login access.Request, entry string) (_ access.Explanation, err error) {
+	words := splitAccessRequest(entry)
+	if words[len(words)-1], err = authz.ParseText(words[len(words)-1]); err != nil {
+		return access.Explanation{}, err
+	}
+	request, err := parseAccessRequest(words)
 	if err != nil {
 		return access.Explanation{}, err
 	}
@@ -178,7 +246,9 @@ func (test *testCase) explain(explainer access.Explainer, entry string) (access.
 	if route, err := explainer.Parser.Router.Parse(request.Destination, router.Subscribe); err == nil && route.IsQueueWildcard() {
 		return access.Explanation{}, errors.New("the policy applies to each queue that the wildcard matches; name one of them")
 	}
-	request.Identity, request.Roles = test.Identity.text, test.Roles
+	request.Identity = login.Identity
+	request.Roles = login.Roles
+	request.Claims = login.Claims
 	return explainer.Explain(request)
 }
 

@@ -17,18 +17,20 @@ import (
 func newConfigCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config FILE... --out DIR",
-		Short: "Translate the configuration of ActiveMQ or RabbitMQ",
-		Long: `Translate the configuration of ActiveMQ Classic or RabbitMQ. The command writes
-natstomp.yaml, users.txt and policy.csv. It prints a report of everything that
-it did not carry over, and saves it as report.txt. Read the report before you
-start natstomp. The rules are in
+		Short: "Translate the configuration of ActiveMQ, RabbitMQ or KubeMQ",
+		Long: `Translate the configuration of ActiveMQ Classic or RabbitMQ, or the access rules
+of KubeMQ. The command writes natstomp.yaml, users.txt and policy.csv. It prints
+a report of everything that it did not carry over, and saves it as report.txt.
+Read the report before you start natstomp. The rules are in
 https://natstomp.github.io/natstomp/reference/migration/.
 
 For ActiveMQ, give activemq.xml and, if it uses them, login.config, the users
 and groups files, and credentials.properties. For RabbitMQ, give the output of
-"rabbitmqctl export_definitions", and optionally rabbitmq.conf.`,
+"rabbitmqctl export_definitions", and optionally rabbitmq.conf. For KubeMQ, give
+the JSON array of access rules, which may be in base64.`,
 		Example: `  natstomp migrate config activemq.xml login.config users.properties groups.properties --out conf
-  natstomp migrate config definitions.json rabbitmq.conf --out conf`,
+  natstomp migrate config definitions.json rabbitmq.conf --out conf
+  natstomp migrate config policy.json --out conf`,
 	}
 	out := c.Flags().String("out", "", "the `directory` for the result; it is created if necessary")
 	force := c.Flags().Bool("force", false, "replace the files of an earlier run")

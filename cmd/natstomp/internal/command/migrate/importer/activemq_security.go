@@ -139,12 +139,18 @@ func (t *translation) translateJAAS(plugin *node) {
 		return
 	}
 	groupsByUser := map[string][]string{}
+	for _, n := range users.children {
+		groupsByUser[n.name] = nil
+	}
 	for _, group := range groups.use().children {
 		for name := range strings.SplitSeq(group.use().value, ",") { // ActiveMQ keeps the spaces around a name.
-			if name != strings.TrimSpace(name) {
+			switch earlier, isUser := groupsByUser[name]; {
+			case name != strings.TrimSpace(name):
 				t.reportAccess(group, "As in ActiveMQ, a name with spaces around it does not count as a member of the group.")
-			} else if !slices.Contains(groupsByUser[name], group.name) {
-				groupsByUser[name] = append(groupsByUser[name], group.name)
+			case !isUser && name != "":
+				t.reportAccess(group, "A member of the group is not in the users file. Quotes count as a part of a name.")
+			case !slices.Contains(earlier, group.name):
+				groupsByUser[name] = append(earlier, group.name)
 			}
 		}
 	}

@@ -28,14 +28,8 @@ type rule struct {
 }
 
 func (r rule) String() string {
-	line := "p"
-	for _, field := range []string{r.subject, r.resource, r.channel, r.action, r.effect} {
-		if strings.ContainsAny(field, `,"`) || strings.TrimSpace(field) != field {
-			field = `"` + strings.ReplaceAll(field, `"`, `""`) + `"`
-		}
-		line += ", " + field
-	}
-	return line
+	fields := []string{"p", authz.FormatName(r.subject), r.resource, authz.FormatChannel(r.channel), r.action, r.effect}
+	return strings.Join(fields, ", ")
 }
 
 // policy holds the rules in their order, and the node that each was made from.
@@ -107,13 +101,18 @@ func (t *translation) addRule(n *node, r rule) {
 	}
 }
 
-// canExpress reports whether natstomp accepts the rule. Loading a policy is slow, so it does that once for each subject.
+// canExpress reports whether natstomp accepts the rule. Loading a policy is slow, so only a new subject is loaded.
 func (p *policy) canExpress(r rule) bool {
-	if strings.ContainsAny(r.subject, "\r\n") || strings.Contains(r.channel, "{sub}") ||
-		authz.CheckChannel(authz.Read, r.channel) != nil {
+	if strings.ContainsAny(r.subject, "\r\n") || !isPlainChannel(r.channel) {
 		return false
 	}
 	return p.bySubject[r.subject] != nil || p.validator.Load("", []byte(r.String())) == nil
+}
+
+// isPlainChannel reports whether a channel is valid in a rule, and has nothing that would be read as a placeholder.
+func isPlainChannel(channel string) bool {
+	return !strings.Contains(channel, "{sub}") && !strings.Contains(channel, "{claim:") &&
+		authz.CheckChannel(authz.Read, channel) == nil
 }
 
 // restrict denies a channel that the allow rule r reaches in natstomp but not on the old broker.
@@ -176,8 +175,10 @@ func (t *translation) nameDeadLetterQueues(channels []string) {
 }
 
 func (t *translation) formatPolicy() []byte {
-	t.reportAccess(nil, "natstomp has no separate permission to create a queue or to use temporary destinations. "+
-		"A client that may use a queue can create it, whatever the admin or configure permission was.")
+	if t.kubeMQ == nil {
+		t.reportAccess(nil, "natstomp has no separate permission to create a queue or to use temporary destinations. "+
+			"A client that may use a queue can create it, whatever the admin or configure permission was.")
+	}
 	if len(t.policy.rules) == 0 {
 		t.reportAccess(nil, "No permission was carried over, so the policy denies everything.")
 		return []byte("# Replace this rule with your own.\np, *, *, >, *, deny\n")

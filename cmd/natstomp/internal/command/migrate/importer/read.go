@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
@@ -37,9 +38,11 @@ type input struct {
 	files       []*node
 	broker      *node // the broker element of activemq.xml, or nil
 	definitions *node // RabbitMQ's definitions, or nil
+	kubeMQ      *node // KubeMQ's access rules, or nil
+	kubeMQRules []kubeMQRule
 }
 
-// readInput parses the files, of which exactly one must be an activemq.xml or a definitions file.
+// readInput parses the files, of which exactly one must be an activemq.xml, a definitions file or KubeMQ's rules.
 func readInput(paths []string) (*input, error) {
 	in := &input{}
 	for _, path := range paths {
@@ -47,12 +50,17 @@ func readInput(paths []string) (*input, error) {
 			return nil, errors.New(cli.SanitizeForTerminal(path + ": " + cli.FileErrorReason(err)))
 		}
 	}
-	if in.broker == nil && in.definitions == nil {
-		return nil, fmt.Errorf("%s: expected ActiveMQ's activemq.xml, or the output of rabbitmqctl export_definitions",
-			strings.Join(paths, ", "))
+	if !in.hasBroker() {
+		return nil, fmt.Errorf("%s: expected ActiveMQ's activemq.xml, the output of rabbitmqctl export_definitions, "+
+			"or the JSON array of KubeMQ's access rules", strings.Join(paths, ", "))
 	}
 	return in, nil
 }
+
+func (in *input) hasBroker() bool { return cmp.Or(in.broker, in.definitions, in.kubeMQ) != nil }
+
+// jsonArray matches the start of a JSON array of objects.
+var jsonArray = regexp.MustCompile(`^\s*\[\s*[{\]]`)
 
 // readText returns the text of a file, with LF as the line end. isUnicode means that the file has a byte order mark,
 // which takes precedence over the encoding that its format declares.
@@ -79,13 +87,22 @@ func (in *input) readFile(path string) error {
 	in.files = append(in.files, file)
 	start := bytes.TrimSpace(content)
 	isXML, isJSON := bytes.HasPrefix(start, []byte("<")), bytes.HasPrefix(start, []byte("{"))
-	switch extension := filepath.Ext(path); {
-	case (isXML || isJSON) && (in.broker != nil || in.definitions != nil):
+	if decoded, err := base64.StdEncoding.DecodeString(string(start)); err == nil && jsonArray.Match(decoded) {
+		content = decoded // KubeMQ accepts its rules in base64 too.
+	}
+	extension := filepath.Ext(path)
+	isKubeMQ := jsonArray.Match(content) && extension != ".config" // rabbitmq.config is an Erlang list.
+	switch {
+	case (isXML || isJSON || isKubeMQ) && in.hasBroker():
 		return errors.New("only one XML or JSON file can be translated at a time")
 	case isXML:
 		in.broker, err = parseActiveMQ(file, content, isUnicode)
 	case isJSON:
 		in.definitions, err = file, parseDefinitions(file, content)
+	case isKubeMQ:
+		err = in.parseKubeMQ(file, content)
+	case extension == ".json":
+		err = cmp.Or(decodeJSON(content, new(jsontext.Value)), errors.New("expected a JSON object or an array of objects"))
 	case extension == ".conf" && earlierConf != nil:
 		return errors.New("only one .conf file can be translated; concatenate the files first")
 	case extension == ".conf":
@@ -194,7 +211,7 @@ func parseDefinitions(file *node, content []byte) error {
 			return nil
 		}
 	}
-	return errors.New("the file has no RabbitMQ definitions")
+	return errors.New("the file has no RabbitMQ definitions; KubeMQ's access rules must be a JSON array")
 }
 
 func addJSONObject(n *node, object map[string]any, depth int) error {
@@ -306,6 +323,9 @@ func Queues(path string) ([]Queue, error) {
 	in, err := readInput([]string{path})
 	if err != nil {
 		return nil, err
+	}
+	if in.kubeMQ != nil {
+		return nil, fmt.Errorf("%s: KubeMQ's access rules list no queues", path)
 	}
 	var queues []Queue
 	for _, n := range in.definitions.all("queues") {

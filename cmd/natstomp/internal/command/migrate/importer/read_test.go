@@ -61,6 +61,11 @@ func TestBadInput(t *testing.T) {
 		{"<\x00b\x00", "UTF-16 without a byte order mark"},
 		{"a=b\n\n=s3cret", "line 3: the property has no name"},
 		{"a=b\nc=s3cret\\u12", "line 2: the property has no name, or \\u"},
+		{"[{\"ClientID\": \"a\"},\n]", "line 1: invalid JSON"},
+		{"[{\n\"events_store\": true}]", `line 2: "events_store": unknown object member name`},
+		{"[{\n\"Read\": \"true\"}]", `line 2: "Read": the value has the wrong type`},
+		{"[{\"Read\": true,\n\"read\": false}]", "line 2: invalid JSON: duplicate"},
+		{"[]", "list no queues"},
 		{`{"name": "a package"}`, "no RabbitMQ definitions"},
 		{"", "expected ActiveMQ's activemq.xml"},
 		{strings.Repeat(" ", textfile.MaxSize+1), "larger than the limit of 16 MiB"},
@@ -69,6 +74,13 @@ func TestBadInput(t *testing.T) {
 		if _, err := Queues(path); err == nil || !strings.Contains(err.Error(), c.want) || !strings.HasPrefix(err.Error(), path) {
 			t.Errorf("%.60q: got the error %v, want the path and %q", c.content, err, c.want)
 		}
+	}
+}
+
+func TestTextBeforeJSON(t *testing.T) {
+	_, err := readInput(writeFiles(t, "a.json", "\nExporting definitions ...\n{}"))
+	if err == nil || !strings.Contains(err.Error(), "line 2: invalid JSON") {
+		t.Errorf("got the error %v, want one about line 2", err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/natstomp/natstomp/router"
 )
@@ -18,7 +19,14 @@ type expression struct {
 }
 
 // expand writes the parts of an expression that are not literal as these control characters, which no name contains.
-const beginMark, endMark, anyTextMark, unknownMark = "\x01", "\x02", "\x03", "\x04"
+const (
+	beginMark    = "\x01" // ^
+	endMark      = "\x02" // $
+	anyTextMark  = "\x03" // .*
+	unknownMark  = "\x04" // anything else
+	someTextMark = "\x05" // .+
+	tokenMark    = "\x06" // [^.]+
+)
 
 const maxAlternatives, maxExpressionLength = 128, 4096
 
@@ -39,29 +47,57 @@ func parseExpression(text string) expression {
 	e := expression{isExact: true}
 	e.compiled, _ = regexp.Compile(text) // It cannot fail, because syntax.Parse accepted the text.
 	for _, alternative := range expand(tree) {
-		e.prefixes = append(e.prefixes, anchoredText.FindStringSubmatch(alternative)[1])
-		m := simpleAlternative.FindStringSubmatch(alternative)
-		if m == nil || strings.HasPrefix(m[3], "@") {
+		l, ok := parseLiteral(simpleAlternative, alternative)
+		if !ok || l != (literal{hasStart: true, hasEnd: true}) { // "^$" matches no name.
+			e.prefixes = append(e.prefixes, anchoredText.FindStringSubmatch(alternative)[1])
+		}
+		if !ok || strings.HasPrefix(l.text, "@") || nonASCII.MatchString(l.text) {
 			e.isExact = false
 			continue
 		}
-		name, hasStart, hasEnd := EscapeSlashes(m[3]), m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""
-		switch {
-		case name == "" && hasStart && hasEnd:
-			e.prefixes = e.prefixes[:len(e.prefixes)-1]
-		case name == "":
-			return expression{e.compiled, []string{">"}, []string{""}, true}
-		case hasEnd:
-			e.patterns, e.isExact = append(e.patterns, name), e.isExact && hasStart
-		case strings.HasSuffix(name, "."):
-			e.patterns, e.isExact = append(e.patterns, name+">"), e.isExact && hasStart
-		default:
-			e.patterns, e.isExact = append(e.patterns, name, name+".>"), e.isExact && strings.HasPrefix(name, SubscriptionPrefix)
+		l.text = EscapeSlashes(l.text)
+		patterns, isExact := l.patterns()
+		if l.matchesAll() {
+			return expression{e.compiled, patterns, []string{""}, true}
 		}
+		e.patterns = append(e.patterns, patterns...)
+		e.isExact = e.isExact && (isExact || !l.hasEnd && strings.HasPrefix(l.text, SubscriptionPrefix))
 	}
 	slices.Sort(e.prefixes)
 	e.prefixes = slices.Compact(e.prefixes)
 	return e
+}
+
+// literal is an alternative of an expression that matches each name that contains a text.
+type literal struct {
+	text             string
+	hasStart, hasEnd bool // the text must be at the start or the end of the name
+}
+
+// parseLiteral parses an alternative with an expression that has the groups of simpleAlternative.
+func parseLiteral(form *regexp.Regexp, alternative string) (literal, bool) {
+	m := form.FindStringSubmatch(alternative)
+	if m == nil {
+		return literal{}, false
+	}
+	return literal{m[3], m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""}, true
+}
+
+func (l literal) matchesAll() bool { return l.text == "" && (!l.hasStart || !l.hasEnd) }
+
+// patterns returns channel patterns that cover only names that l matches, and whether they cover all those names.
+func (l literal) patterns() (patterns []string, isExact bool) {
+	switch {
+	case l.matchesAll():
+		return []string{">"}, true
+	case l.text == "":
+		return nil, true
+	case l.hasEnd:
+		return []string{l.text}, l.hasStart
+	case strings.HasSuffix(l.text, "."):
+		return []string{l.text + ">"}, l.hasStart
+	}
+	return []string{l.text, l.text + ".>"}, false
 }
 
 // expand returns the alternatives of an expression.
@@ -76,9 +112,15 @@ func expand(tree *syntax.Regexp) (alternatives []string) {
 		return []string{endMark}
 	case op == syntax.OpStar && isAnyCharacter(tree.Sub[0]):
 		return []string{anyTextMark}
+	case op == syntax.OpPlus && isAnyCharacter(tree.Sub[0]):
+		return []string{someTextMark}
+	case op == syntax.OpPlus && tree.Sub[0].String() == `[^\.]`:
+		return []string{tokenMark}
+	case op == syntax.OpStar && tree.Sub[0].Op == syntax.OpLiteral: // Usually a prefix, as in "orders*".
+		return append(expand(tree.Sub[0]), unknownMark)
 	case isAnyCharacter(tree): // Usually a dot that lacks its backslash.
 		return []string{".", unknownMark}
-	case op == syntax.OpLiteral && tree.Flags&syntax.FoldCase == 0 && !nonASCII.MatchString(string(tree.Rune)):
+	case op == syntax.OpLiteral && tree.Flags&syntax.FoldCase == 0 && !slices.ContainsFunc(tree.Rune, unicode.IsControl):
 		return []string{string(tree.Rune)}
 	case op == syntax.OpCharClass && len(tree.Rune) > 0 && tree.Rune[0] >= ' ' && tree.Rune[len(tree.Rune)-1] <= '~':
 		for bounds := range slices.Chunk(tree.Rune, 2) {
@@ -97,9 +139,13 @@ func expand(tree *syntax.Regexp) (alternatives []string) {
 		alternatives = []string{""}
 		for _, sub := range tree.Sub {
 			var longer []string
-			for _, tail := range expand(sub) {
+			for i, tail := range expand(sub) {
 				for _, head := range alternatives {
-					longer = append(longer, head+tail)
+					if !strings.HasSuffix(head, unknownMark) {
+						longer = append(longer, head+tail)
+					} else if i == 0 { // Otherwise each unescaped dot would double the alternatives.
+						longer = append(longer, head)
+					}
 				}
 			}
 			alternatives = limit(longer)

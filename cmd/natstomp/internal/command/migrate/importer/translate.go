@@ -53,8 +53,9 @@ type translation struct {
 	err      error // a reason to write no files at all
 }
 
-// Translate reads an activemq.xml or RabbitMQ's definitions, and the files that belong to them. It returns the contents
-// of the files for the directory dir by name. There is no users file and no policy if the broker needs no logins.
+// Translate reads an activemq.xml, RabbitMQ's definitions or KubeMQ's access rules, and the files that belong to them.
+// It returns the contents of the files for the directory dir by name. There is no users file and no policy if the
+// broker needs no logins.
 func Translate(paths []string, dir string) (map[string][]byte, error) {
 	in, err := readInput(paths)
 	if err != nil {
@@ -67,9 +68,12 @@ func Translate(paths []string, dir string) (map[string][]byte, error) {
 	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
 		return nil, err
 	}
-	if in.broker != nil {
+	switch {
+	case in.broker != nil:
 		t.translateActiveMQ()
-	} else {
+	case in.kubeMQ != nil:
+		t.translateKubeMQ()
+	default:
 		t.translateRabbitMQ()
 	}
 	files := map[string][]byte{}

@@ -105,6 +105,8 @@ func TestParseExpression(t *testing.T) {
 		{`^orders`, "orders orders.>", false},
 		{`orders$`, "orders", false},
 		{`^a.b$`, "a.b", false},
+		{`^a.b.c.d.e.f.g.h.i$`, "a.b.c.d.e.f.g.h.i", false},
+		{`^orders*`, "orders orders.>", false},
 		{`^a$|^b+$`, "a", false},
 		{`^a\..+$`, "", false},
 		{`^\*$|^a\.>$|^@shop\.|^a\.%00$`, "", false},
@@ -126,6 +128,9 @@ func FuzzParseExpression(f *testing.F) {
 		if !nonASCII.MatchString(name) && !strings.ContainsAny(name, "%") && router.AnyCovers(e.patterns, EscapeSlashes(name)) &&
 			!e.compiled.MatchString(name) {
 			t.Errorf("%q cover %q, which %q does not match", e.patterns, name, text)
+		}
+		if name != "" && e.compiled != nil && e.matches(name) && !nonASCII.MatchString(name) && e.filter([]string{name}) == nil {
+			t.Errorf("%q matches %q, which has none of the prefixes %q", text, name, e.prefixes)
 		}
 	})
 }

@@ -145,7 +145,8 @@ func channelMismatchReason(rule *Rule, r accessRequest) string {
 	hasWildcard := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
 	host, _ := cutHost(r.channel)
 	values := &r.subjects.placeholders
-	missingClaim := values.firstMissing(claimsOf(rule.Channel))
+	_, claimNames := parsePlaceholders(rule.Channel)
+	missingClaim := values.firstMissing(claimNames)
 	switch ruleHost, _ := cutHost(rule.pattern); {
 	case ruleHost == "" && host != "" && rule.Effect == effectAllow:
 		return "applies only in the default host"

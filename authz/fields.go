@@ -82,7 +82,7 @@ func FormatName(subject string) string {
 
 // FormatChannel returns a channel, which may have wildcards and placeholders, as a field of a policy line.
 func FormatChannel(channel string) string {
-	if checkChannelTyping(hideClaimNames(channel)) != nil {
+	if pattern, _ := parsePlaceholders(channel); checkChannelTyping(pattern) != nil {
 		channel = literalStart + channel + ")"
 	}
 	return quoteField(channel)

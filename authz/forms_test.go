@@ -219,4 +219,8 @@ func TestPolicyLimits(t *testing.T) {
 	if err := authz.NewPolicyFile(a, path).Reload(); !strings.Contains(fmt.Sprint(err), "larger than the limit of 64 MiB") {
 		t.Errorf("got %v, want the size limit", err)
 	}
+	err := a.Load("p.csv", []byte("p,*,*,>,*\n"+strings.Repeat(",\n", 500_000)))
+	if got := fmt.Sprint(err); !strings.Contains(got, "more than 500000") {
+		t.Errorf("got %v, want the limit on lines", err)
+	}
 }

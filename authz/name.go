@@ -35,6 +35,8 @@ func ParseName(text string) (string, error) {
 		return "", errors.New("is empty")
 	case len(name) > maxIdentityLength:
 		return "", fmt.Errorf("is too long (%d bytes, the limit is %d)", len(name), maxIdentityLength)
+	case isPlain(name):
+		return name, nil
 	case !utf8.ValidString(name):
 		return "", errors.New("is not valid UTF-8")
 	case strings.ContainsFunc(name, unicode.IsControl):
@@ -77,6 +79,17 @@ func quoteFor(parse func(string) (string, error), name string) string {
 		return literalStart + name + ")"
 	}
 	return name
+}
+
+// isPlain reports whether text has only characters with which no mistake can be made. Most names have, which saves a
+// large policy most of its loading time.
+func isPlain(text string) bool {
+	for _, c := range []byte(text) {
+		if lower := c | 0x20; (lower < 'a' || lower > 'z') && (c < '0' || c > '9') && strings.IndexByte(".-_@*>", c) < 0 {
+			return false
+		}
+	}
+	return true
 }
 
 func cutLiteral(text string) (inner string, isLiteral bool) {
@@ -123,8 +136,9 @@ func checkLookalikes(text string) error {
 		minusSign    = '\u2212'
 		firstCJK     = '\u3001' // East Asian names have their own quotes and dashes, and full-width forms.
 	)
+	isEastAsianText := strings.ContainsFunc(text, isEastAsian)
 	var previous rune
-	for _, r := range text {
+	for i, r := range text {
 		switch {
 		case r < utf8.RuneSelf && previous < utf8.RuneSelf:
 		case unicode.Is(unicode.Latin, previous) && unicode.Is(unicode.Cyrillic, r),
@@ -137,8 +151,8 @@ func checkLookalikes(text string) error {
 			return fmt.Errorf("contains the typographic quote %c; remove it, or use a straight one", r)
 		case r < firstCJK && unicode.Is(unicode.Pd, r), r == minusSign:
 			return fmt.Errorf("contains the typographic dash %U; write - instead", r)
-		default:
-			if plain := norm.NFKC.String(string(r)); plain[len(plain)-1] < utf8.RuneSelf && !strings.ContainsFunc(text, isEastAsian) {
+		case !isEastAsianText:
+			if plain := norm.NFKC.PropertiesString(text[i:]).Decomposition(); len(plain) > 0 && plain[len(plain)-1] < utf8.RuneSelf {
 				return fmt.Errorf("contains %U, which is another Unicode form of %q; write that instead", r, plain)
 			}
 		}
@@ -148,7 +162,7 @@ func checkLookalikes(text string) error {
 }
 
 func isEastAsian(r rune) bool {
-	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul)
+	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul)
 }
 
 // HasComment reports whether a comment starts inside text. A # that is part of a name, as in "C# team" or

@@ -12,7 +12,7 @@ import (
 
 const (
 	// maxEntries is the maximum number of lines that are neither empty nor comments. It limits the memory of a policy.
-	maxEntries = 1_000_000
+	maxEntries = 500_000
 	// maxLineLength is the maximum length of such a line in bytes.
 	maxLineLength = 64 << 10
 	// maxReportedErrors is the maximum number of errors listed for one policy.
@@ -31,8 +31,9 @@ type parsedPolicy struct {
 	isDefaultModel bool
 	splitter       *fieldSplitter
 
-	rules    []Rule
-	bindings []roleBinding
+	rules      []Rule
+	bindings   []roleBinding
+	claimNames []string
 	// The last line whose rule has an effect, or 0, and the lines whose rules have none.
 	lineWithEffect     int
 	linesWithoutEffect []int
@@ -78,17 +79,11 @@ func (p *parsedPolicy) addError(line int, format string, args ...any) {
 func (p *parsedPolicy) parseLines(text string) {
 	entryCount := 0
 	for lineNumber, line := range textfile.Lines(text) {
-		line = strings.TrimSpace(line)
-		if strings.ContainsAny(line, "\v\f") || strings.Contains(line, "\u2028") || strings.Contains(line, "\u2029") {
-			// An editor shows the text after such a character on a new line, even in a comment.
-			p.addError(lineNumber, "contains an unusual line separator; replace it with an ordinary line end")
-			continue
-		}
-		if line == "" || line[0] == '#' {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' && !hasLineSeparator(line) {
 			continue
 		}
 		if entryCount++; entryCount > maxEntries {
-			p.addError(lineNumber, "the policy has more than %d rules and role assignments", maxEntries)
+			p.addError(lineNumber, "the policy has more than %d lines, apart from comments and empty ones", maxEntries)
 			return
 		}
 		if err := p.parseLine(lineNumber, line); err != nil {
@@ -100,12 +95,19 @@ func (p *parsedPolicy) parseLines(text string) {
 	}
 }
 
+// hasLineSeparator reports whether an editor could show line as two lines, so that a comment would hide a rule.
+func hasLineSeparator(line string) bool {
+	return strings.Contains(line, "\v") || strings.Contains(line, "\u2028") || strings.Contains(line, "\u2029")
+}
+
 // parseLine parses one line that is not empty and has no outer spaces. It returns the error of the line as a whole, and
 // records those of single fields.
 func (p *parsedPolicy) parseLine(lineNumber int, line string) error {
 	switch {
 	case len(line) > maxLineLength:
 		return fmt.Errorf("is too long (%d bytes, the limit is %d)", len(line), maxLineLength)
+	case hasLineSeparator(line):
+		return errors.New("contains an unusual line separator; replace it with an ordinary line end")
 	case !utf8.ValidString(line):
 		return errors.New("is not valid UTF-8; save the file as UTF-8")
 	}
@@ -139,10 +141,12 @@ func (p *parsedPolicy) parseRule(lineNumber int, fields []string) error {
 		r.Subject = p.parseSubject(lineNumber, "subject", r.Subject)
 	}
 	r.Resource = p.parseKeyword(lineNumber, "resource", fields[2], resources, resourceHints)
-	var err error
+	pattern, claimNames, err := parseChannel(r.Channel)
+	r.pattern = pattern
+	p.claimNames = append(p.claimNames, claimNames...)
 	if r.Channel == "" {
 		p.addError(lineNumber, "the channel is empty; use > to match all channels")
-	} else if r.pattern, err = parseChannel(r.Channel); err != nil {
+	} else if err != nil {
 		p.addError(lineNumber, "channel %s %v", quoteValue(r.Channel), err)
 	}
 	r.Action = p.parseKeyword(lineNumber, "action", fields[4], actions, actionHints)
@@ -165,7 +169,8 @@ func (p *parsedPolicy) parseRule(lineNumber int, fields []string) error {
 
 // hasCommentFrom reports whether a comment starts in the field with the given index, or in a later one.
 func hasCommentFrom(fields []string, index int) bool {
-	return slices.ContainsFunc(fields[min(index, len(fields)):], func(field string) bool { return HasComment(" " + field) })
+	isComment := func(field string) bool { return !isPlain(field) && HasComment(" "+field) }
+	return slices.ContainsFunc(fields[min(index, len(fields)):], isComment)
 }
 
 // checkMissingEffects reports the rules without an effect, unless they are certainly allow rules.

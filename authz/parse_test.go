@@ -50,6 +50,7 @@ func TestPolicyErrors(t *testing.T) {
 		{"claim without a name", validPolicy + "p, bob, events, a.{claim:}, read, deny", `policy.csv:2: channel "a.{claim:}" contains a placeholder without the name of a claim`},
 		{"role as identity", validPolicy + "p, literal(role:a), events, a, read, deny", `policy.csv:2: subject "literal(role:a)" is not a valid identity; write a role as role:literal(name)`},
 		{"columns in another order", "type,subject,resource,action,channel,effect\n" + validPolicy, `policy.csv:1: unknown line type "type"; use p for a rule, g for a role assignment, or # for a title or a comment`},
+		{"rule hidden in a comment", validPolicy + "# a\u2028p, bob, events, a, read, deny", "policy.csv:2: contains an unusual line separator; replace it with an ordinary line end"},
 		{"overlong line", validPolicy + strings.Repeat("p,", 40_000), "policy.csv:2: is too long (80000 bytes, the limit is 65536)"},
 		{"many tokens", validPolicy + "p, bob, events, " + strings.Repeat("a.", 32) + "a, read, deny", `policy.csv:2: channel "` + strings.Repeat("a.", 32) + `"... has more than 32 tokens`},
 		{"long channel", validPolicy + "p, bob, events, " + strings.Repeat("a", 513) + ", read, deny", `policy.csv:2: channel "` + strings.Repeat("a", 64) + `"... is too long (513 bytes, the limit is 512)`},

@@ -16,12 +16,8 @@ const (
 	claimStart          = "{claim:"
 )
 
-var (
-	// placeholderSyntax matches a placeholder as it is written. The group is the name of the claim.
-	placeholderSyntax = regexp.MustCompile(`(?i)\{(?:sub|claim: *([^{}]*?) *)}`)
-	// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
-	identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
-)
+// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
+var identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
 
 // Claims gives access to the claims of a login. It must be safe for concurrent use, and must not change.
 type Claims interface {
@@ -43,34 +39,29 @@ func IdentityToken(identity string) string {
 	return identityEscapes.ReplaceAllStringFunc(identity, func(c string) string { return fmt.Sprintf("~%X", c) })
 }
 
-// hideClaimNames makes each placeholder of a channel one token in lowercase. The name of a claim can have dots and
-// slashes, so it is encoded.
-func hideClaimNames(channel string) string {
+// parsePlaceholders returns channel with each placeholder as one token, and the names of its claims. Such a name can
+// have dots and slashes, so it is encoded in the token.
+func parsePlaceholders(channel string) (pattern string, claimNames []string) {
 	if !strings.Contains(channel, "{") {
-		return channel
+		return channel, nil
 	}
-	return placeholderSyntax.ReplaceAllStringFunc(channel, func(placeholder string) string {
-		if !hasPrefixFold(placeholder, claimStart) {
-			return identityPlaceholder
+	parts := strings.Split(channel, "{")
+	for i := 1; i < len(parts); i++ {
+		inner, rest, isClosed := strings.Cut(parts[i], "}")
+		keyword, name, hasName := strings.Cut(inner, ":")
+		switch {
+		case isClosed && strings.EqualFold(inner, "sub"):
+			parts[i] = "sub}" + rest
+		case isClosed && hasName && strings.EqualFold(keyword, "claim"):
+			name = strings.TrimSpace(name)
+			claimNames = append(claimNames, name)
+			parts[i] = claimPlaceholder(name)[1:] + rest
 		}
-		return claimPlaceholder(claimsOf(placeholder)[0])
-	})
+	}
+	return strings.Join(parts, "{"), claimNames
 }
 
 func claimPlaceholder(name string) string { return claimStart + IdentityToken(name) + "}" }
-
-// claimsOf returns the names of the claims in the channel field of a rule.
-func claimsOf(channel string) (names []string) {
-	if !strings.Contains(channel, "{") {
-		return nil
-	}
-	for _, match := range placeholderSyntax.FindAllStringSubmatch(channel, -1) {
-		if hasPrefixFold(match[0], claimStart) {
-			names = append(names, match[1])
-		}
-	}
-	return names
-}
 
 func hasPlaceholder(pattern string) bool {
 	return strings.Contains(pattern, identityPlaceholder) || strings.Contains(pattern, claimStart)

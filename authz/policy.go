@@ -37,10 +37,9 @@ func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) *compi
 			subject = anyValueWildcard
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
-		p.claimNames = append(p.claimNames, claimsOf(r.Channel)...)
 	}
-	slices.Sort(p.claimNames)
-	p.claimNames = slices.Compact(p.claimNames)
+	slices.Sort(parsed.claimNames)
+	p.claimNames = slices.Clone(slices.Compact(parsed.claimNames))
 	return p
 }
 

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -15,20 +16,22 @@ const maxTranslations = 26
 // parameterToken matches a parameter of Casbin's functions keyMatch2 to keyMatch5, and MQTT's wildcard.
 var parameterToken = regexp.MustCompile(`^(:\w+|\{\w+}|\+)$`)
 
-// parseChannel validates the channel field of a rule, and returns it as a pattern for matchChannel.
-func parseChannel(field string) (pattern string, err error) {
-	pattern, isLiteral := cutLiteral(field)
-	pattern = hideClaimNames(pattern)
+// parseChannel validates the channel field of a rule. It returns the pattern for matchChannel, and the names of the
+// claims in it.
+func parseChannel(field string) (pattern string, claimNames []string, err error) {
+	channel, isLiteral := cutLiteral(field)
+	pattern, claimNames = parsePlaceholders(channel)
 	if !isLiteral {
-		if err := checkChannelTyping(pattern); err != nil {
-			return "", err
-		}
+		err = checkChannelTyping(pattern)
 	}
-	return pattern, checkPattern(pattern)
+	return pattern, claimNames, cmp.Or(err, checkPattern(pattern))
 }
 
 // checkChannelTyping returns an error if a channel is probably not the name that its author meant.
 func checkChannelTyping(channel string) error {
+	if isPlain(channel) {
+		return nil
+	}
 	if err := checkTyping(channel); err != nil {
 		return adviseLiteral(err)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTestFileSize allows about 100,000 checks. A YAML document takes up to 150 times its size in memory.
-const maxTestFileSize = 4 * textfile.MiB
+// maxTestFileSize allows about 20,000 checks. Dense YAML can take 500 times its size in memory.
+const maxTestFileSize = textfile.MiB
 
 var errMissingKeys = errors.New("the keys policy and tests are required")
 
@@ -53,7 +53,7 @@ configuration. The exit code is 1 if any check fails.`,
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		failureCount := 0
 		for _, file := range args {
-			t := testRunner{Process: p, file: file, source: source}
+			t := testRunner{Process: p, file: file, source: source, explainers: map[[2]string]access.Explainer{}}
 			if err := t.run(); err != nil {
 				return err
 			}
@@ -76,6 +76,8 @@ type testRunner struct {
 	file                               string
 	source                             *settings.Source
 	checkedDecisionCount, failureCount int
+
+	explainers map[[2]string]access.Explainer // by the files of the policy and the model
 }
 
 // testFile is the YAML format of a policy test file.
@@ -150,21 +152,32 @@ func (t *testRunner) runDocument(f *testFile) error {
 	if f.PolicyFile == "" || len(f.Tests) == 0 {
 		return fmt.Errorf("%s: %w", t.file, errMissingKeys)
 	}
-	authorizer, err := loadPolicy(t.Process, t.source, t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
+	explainer, err := t.loadExplainer(t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
 	if err != nil {
 		return err
 	}
-	explainer, err := newExplainer(t.source, authorizer)
-	if err != nil {
-		return err
-	}
-	explainer.IsBrief = true
 	for i := range f.Tests {
 		if err := t.runCase(explainer, &f.Tests[i]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// loadExplainer returns the explainer for a policy. The documents of a file share it.
+func (t *testRunner) loadExplainer(policyFile, modelFile string) (access.Explainer, error) {
+	key := [2]string{policyFile, modelFile}
+	if explainer, isLoaded := t.explainers[key]; isLoaded {
+		return explainer, nil
+	}
+	authorizer, err := loadPolicy(t.Process, t.source, policyFile, modelFile)
+	if err != nil {
+		return access.Explainer{}, err
+	}
+	explainer, err := newExplainer(t.source, authorizer)
+	explainer.IsBrief = true
+	t.explainers[key] = explainer
+	return explainer, err
 }
 
 // resolvePath resolves a path relative to the directory of the test file.

@@ -8,12 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // certificateWarningPeriod is how long before the expiry of a certificate the node raises a warning. deploy/alerts.yml
@@ -129,7 +129,7 @@ func sharesAuthority(file, otherFile string) bool {
 
 // readCertificates returns the valid certificates in a PEM file.
 func readCertificates(path string) (certificates []*x509.Certificate) {
-	text, _ := os.ReadFile(path) // The listener that uses the file reports the error.
+	text, _ := textfile.Read(path, textfile.MaxSize) // The listener that uses the file reports the error.
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			certificates = append(certificates, c)

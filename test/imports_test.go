@@ -29,6 +29,7 @@ var layers = [][]string{
 var importersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go":                 {"bridge/..."},
 	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "bridge/dataformat"},
+	"github.com/nats-io/nkeys":                   {"bridge/broker"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
 	"github.com/klauspost/compress":              {"bridge/backup"},
@@ -51,6 +52,7 @@ var importersByLibrary = map[string][]string{
 	"go.yaml.in/yaml/v4":                         {"cmd/natstomp/..."},
 	"golang.org/x/crypto":                        {"bridge/internal/nodestore", "connector/auth"},
 	"golang.org/x/net":                           {"cmd/natstomp/internal/command/migrate/importer"},
+	"golang.org/x/net/proxy":                     {"bridge/broker"},
 	"golang.org/x/sync":                          {"bridge/..."},
 	"golang.org/x/sys":                           {"bridge/...", "cmd/natstomp/...", "connector/internal/listen"},
 	"golang.org/x/term":                          {"cmd/natstomp/..."},

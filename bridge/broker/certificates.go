@@ -1,16 +1,15 @@
 package broker
 
 import (
-	"cmp"
 	"crypto/tls"
 	"maps"
-	"os"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge/certexpiry"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // CertificateExpiries returns when the certificates for NATS and the cluster expire, by the setting that names them. A
@@ -23,8 +22,8 @@ func (b *Broker) CertificateExpiries() map[string]time.Time {
 		expiries["cluster.tls.cert_file"] = certexpiry.OfPEMChain(readOrNil(b.cluster.cfg.TLS.CertFile))
 	}
 	if b.IsExternal() {
-		expiries["nats.tls.cert_file"] = certexpiry.OfPEMChain(readOrNil(cmp.Or(b.cfg.TLS.CertFile, b.external.settings.Cert)))
-		expiries["nats.tls.ca_file"] = certexpiry.OfAuthorities(readOrNil(cmp.Or(b.cfg.TLS.CAFile, b.external.settings.CA)))
+		expiries["nats.tls.cert_file"] = certexpiry.OfPEMChain(readOrNil(b.external.cfg.TLS.CertFile))
+		expiries["nats.tls.ca_file"] = certexpiry.OfAuthorities(readOrNil(b.external.cfg.TLS.CAFile))
 	}
 	return expiries
 }
@@ -48,6 +47,6 @@ func embeddedExpiries(opts *server.Options, cluster config.Cluster) map[string]t
 
 // readOrNil returns the content of a file, or nil if path is empty or the file cannot be read.
 func readOrNil(path string) []byte {
-	data, _ := os.ReadFile(path)
+	data, _ := textfile.Read(path, textfile.MaxSize)
 	return data
 }

@@ -9,13 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
@@ -114,20 +114,16 @@ func newRouteTLSConfig(cfg config.Cluster) (*tls.Config, error) {
 		return nil, nil
 	}
 	loadCertificate := func() (*tls.Certificate, error) {
-		certificate, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
+		certificate, err := textfile.ReadKeyPair(files.CertFile, files.KeyFile)
 		return &certificate, err
 	}
 	certificate, err := loadCertificate()
 	if err != nil {
 		return nil, err
 	}
-	pem, err := os.ReadFile(files.CAFile)
+	authorities, err := textfile.ReadCertPool(files.CAFile)
 	if err != nil {
 		return nil, err
-	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s contains no certificate", files.CAFile)
 	}
 	if err := verifyNodeCertificate(certificate, authorities, cfg); err != nil {
 		return nil, fmt.Errorf("the other nodes would refuse %s: %w (it must come from the authority in ca_file, "+

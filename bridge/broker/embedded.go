@@ -7,17 +7,14 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/conf"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -237,55 +234,6 @@ func serverOptions(cfg config.EmbeddedNATS, o Options) (opts *server.Options, ha
 		err = addClusterOptions(opts, o.Cluster)
 	}
 	return opts, hasClientPort, err
-}
-
-// configFileKeys are the top-level keys that a NATS configuration file may have. checkPortLogins must know every port
-// that they can open.
-var configFileKeys = []string{
-	"accounts", "authorization", "http", "jetstream", "max_connections", "mqtt", "no_auth_user", "server_name", "tls", "websocket",
-}
-
-// readConfigFile returns the options in a NATS configuration file. If path is empty, no option is set.
-func readConfigFile(path string) (*server.Options, error) {
-	opts := &server.Options{}
-	if path == "" {
-		return opts, nil
-	}
-	values, err := conf.ParseFileWithChecks(path) // The result has the keys of included files too.
-	if err != nil {
-		return nil, err
-	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if !slices.Contains(configFileKeys, strings.ToLower(key)) && isServerSetting(key) {
-			return nil, fmt.Errorf("%q is not supported (the file can set %s; for the rest, use natstomp's own settings, "+
-				"such as nats.embedded.listen and cluster.listen, or external NATS)", key, strings.Join(configFileKeys, ", "))
-		}
-	}
-	if err = opts.ProcessConfigFile(path); err == nil && opts.TLSMap {
-		err = errors.New("verify_and_map in the top-level tls block would lock out natstomp's own connections; use verify")
-	} else if err == nil && opts.JetStreamOldKey != "" { // See checkEncryptionKey.
-		err = errors.New("prev_key is not supported; " + changeKeyAdvice)
-	} else if err == nil && hasPlaceholderLogin(opts) {
-		err = errors.New("a password or token contains a placeholder, which NATS does not expand in quotes or braces; " +
-			"to take it from the environment variable NAME, write $NAME without quotes")
-	}
-	return opts, err
-}
-
-// hasPlaceholderLogin reports whether a NATS configuration file has a password or token such as "${NAME}".
-func hasPlaceholderLogin(opts *server.Options) bool {
-	secrets := []string{opts.Password, opts.Authorization, opts.MQTT.Password, opts.MQTT.Token, opts.Websocket.Password, opts.Websocket.Token}
-	for _, u := range opts.Users {
-		secrets = append(secrets, u.Password)
-	}
-	return slices.ContainsFunc(secrets, func(secret string) bool { return config.Secret(secret).HasPlaceholder() })
-}
-
-// isServerSetting reports whether nats-server knows a top-level key. Any other key can only define a variable. A known
-// key takes effect even if the file also uses it as a variable.
-func isServerSetting(key string) bool {
-	err := new(server.Options).ProcessConfigString(fmt.Sprintf("%q: 0", key))
-	return err == nil || !strings.Contains(err.Error(), fmt.Sprintf("unknown field %q", key))
 }
 
 // addUsers adds the configured users. If the server then requires a login, addUsers also adds an internal user with a

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -18,8 +19,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/natscontext"
+	"golang.org/x/net/proxy"
 
 	"github.com/natstomp/natstomp/bridge/network"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
@@ -55,7 +58,7 @@ func (b *Broker) startExternal() error {
 
 // externalNATS holds the settings for connecting to an external NATS server.
 type externalNATS struct {
-	cfg      Config
+	cfg      Config               // with the login and the TLS settings of the context, unless it has its own
 	settings natscontext.Settings // from the NATS CLI context, if there is one
 	// placedReplicas is the highest replica count whose probe has succeeded. See Broker.findReplicaCount.
 	placedReplicas int
@@ -67,8 +70,36 @@ func newExternalNATS(cfg Config) (e *externalNATS, err error) {
 		if e.settings, err = readNATSContext(cfg.Context); err != nil {
 			return nil, fmt.Errorf("nats.context: %w", err)
 		}
+		e.applyContext()
 	}
 	return e, nil
+}
+
+// applyContext takes the login and the TLS settings that the configuration lacks from the context. natscontext.Connect
+// would read the context and its files itself, without a size limit and only as plain UTF-8.
+func (e *externalNATS) applyContext() {
+	c, s := &e.cfg, e.settings
+	if c.Creds+c.NKey+c.User+c.Token == "" {
+		c.User, c.Password = s.User, s.Password
+		c.Creds = expandHome(os.ExpandEnv(s.Creds))
+		c.NKey = expandHome(s.NKey)
+		c.Token = s.Token
+	}
+	if c.TLS.CertFile == "" && s.Cert != "" && s.Key != "" {
+		c.TLS.CertFile, c.TLS.KeyFile = expandHome(s.Cert), expandHome(s.Key)
+	}
+	c.TLS.CAFile = cmp.Or(c.TLS.CAFile, expandHome(s.CA))
+	c.TLS.First = c.TLS.First || s.TLSFirst
+}
+
+// expandHome replaces a leading ~ in a path of a context, as the NATS CLI does.
+func expandHome(path string) string {
+	if rest, ok := strings.CutPrefix(path, "~"); ok {
+		if u, err := user.Current(); err == nil {
+			return u.HomeDir + rest
+		}
+	}
+	return path
 }
 
 // urls returns the servers to try. The setting nats.url takes precedence over the URL of the context.
@@ -106,16 +137,11 @@ func (e *externalNATS) connect(opts []nats.Option) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts = append(configuredOpts, opts...)
-	if e.cfg.Context == "" {
-		return nats.Connect(strings.Join(e.urls(), ","), opts...)
-	}
-	nc, _, err := natscontext.Connect(e.cfg.Context, opts...)
-	return nc, err
+	return nats.Connect(strings.Join(e.urls(), ","), append(configuredOpts, opts...)...)
 }
 
-// options returns the credentials and TLS settings of the configuration. They take precedence over the settings in the
-// NATS CLI context.
+// options returns the credentials and the settings for TLS and dialing. Files are read again for each attempt to
+// connect, so that they can be renewed while natstomp runs.
 func (e *externalNATS) options() ([]nats.Option, error) {
 	c := e.cfg
 	opts := []nats.Option{
@@ -128,28 +154,33 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 		// Limit how long a write to the socket may block, because nats.go holds the connection's lock during the write.
 		nats.FlusherTimeout(maxPingsOutstanding * pingInterval),
 	}
-	if c.Creds != "" || c.NKey != "" || c.User != "" || c.Token != "" {
-		opts = append(opts, clearCredentials)
-	}
 	switch {
-	case c.Creds != "":
-		opts = append(opts, nats.UserCredentials(c.Creds))
-	case c.NKey != "":
-		key, err := nats.NkeyOptionFromSeed(c.NKey)
-		if err != nil {
-			return nil, fmt.Errorf("nats.nkey: %w", err)
-		}
-		opts = append(opts, key)
 	case c.User != "":
 		opts = append(opts, nats.UserInfo(c.User, c.Password))
-	case c.Token != "":
+	case c.Creds != "":
+		opts = append(opts, credentialsOption(c.Creds))
+	case c.NKey != "":
+		opts = append(opts, nkeyOption(c.NKey))
+	}
+	if c.Token != "" {
 		opts = append(opts, nats.Token(c.Token))
 	}
-	if c.TLS.CAFile != "" {
-		opts = append(opts, nats.RootCAs(c.TLS.CAFile))
+	if c.TLS.CAFile != "" || c.TLS.CertFile != "" {
+		opts = append(opts, tlsOption(c.TLS))
 	}
-	if c.TLS.CertFile != "" {
-		opts = append(opts, nats.ClientCert(c.TLS.CertFile, c.TLS.KeyFile))
+	if e.settings.InboxPrefix != "" {
+		opts = append(opts, nats.CustomInboxPrefix(e.settings.InboxPrefix))
+	}
+	if e.settings.SocksProxy != "" {
+		proxyURL, err := url.Parse(e.settings.SocksProxy)
+		if err != nil {
+			return nil, errors.New("nats.context: socks_proxy is not a URL") // The error would show its password.
+		}
+		dialer, err := proxy.FromURL(proxyURL, proxy.Direct)
+		if err != nil {
+			return nil, fmt.Errorf("nats.context: socks_proxy: %w", err)
+		}
+		opts = append(opts, nats.SetCustomDialer(dialer))
 	}
 	if c.TLS.First {
 		opts = append(opts, nats.TLSHandshakeFirst())
@@ -158,13 +189,6 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 		opts = append(opts, nats.SetCustomDialer(network.Simulated))
 	}
 	return append(opts, requireTLS12), nil
-}
-
-// clearCredentials is a nats.Option that removes the credentials that came from the NATS CLI context.
-func clearCredentials(o *nats.Options) error {
-	o.User, o.Password, o.Token, o.Nkey = "", "", "", ""
-	o.UserInfo, o.TokenHandler, o.UserJWT, o.SignatureCB = nil, nil, nil, nil
-	return nil
 }
 
 func requireTLS12(o *nats.Options) error {
@@ -227,7 +251,7 @@ func readNATSContext(name string) (natscontext.Settings, error) {
 	if err != nil {
 		return s, err
 	}
-	data, err := os.ReadFile(path)
+	data, err := textfile.Read(path, textfile.MaxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, fmt.Errorf("context %q not found; run 'nats context ls' to list the available contexts", name)
 	}

@@ -20,10 +20,8 @@ var ErrOpenNATS = errors.New("STOMP clients must log in, but NATS clients could 
 // checkHasCredentials returns an error unless natstomp logs in to NATS. A server that admits natstomp without
 // credentials admits anyone.
 func (e *externalNATS) checkHasCredentials() error {
-	c, s := e.cfg, e.settings
-	hasSetting := c.Creds+c.NKey+c.User+c.Token+c.TLS.CertFile != ""
-	isInContext := s.Creds+s.NKey+s.User+s.Token+s.Cert != ""
-	if hasSetting || isInContext || slices.ContainsFunc(e.urls(), urlCredentialsPattern.MatchString) {
+	c := e.cfg
+	if c.Creds+c.NKey+c.User+c.Token+c.TLS.CertFile != "" || slices.ContainsFunc(e.urls(), urlCredentialsPattern.MatchString) {
 		return nil
 	}
 	return fmt.Errorf("%w, because natstomp has no credentials for NATS (make the NATS servers require a login, "+
@@ -81,7 +79,9 @@ func asStranger(url string) nats.Option {
 			o.TLSConfig = o.TLSConfig.Clone()
 			o.TLSConfig.Certificates, o.TLSConfig.GetClientCertificate = nil, nil
 		}
-		return clearCredentials(o)
+		o.User, o.Password, o.Token, o.Nkey = "", "", "", ""
+		o.UserInfo, o.TokenHandler, o.UserJWT, o.SignatureCB = nil, nil, nil, nil
+		return nil
 	}
 }
 

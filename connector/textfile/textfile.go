@@ -6,8 +6,10 @@
 package textfile
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -45,11 +47,46 @@ func ReadFrom(r io.Reader, limit int) ([]byte, error) {
 	return text, err
 }
 
+// ReadPlain is like [Read] for a file that a library then reads itself. It refuses a file with a byte order mark.
+func ReadPlain(path string, limit int) ([]byte, error) {
+	return readFile(path, limit, func(r io.Reader, limit int) ([]byte, error) {
+		var content bytes.Buffer
+		text, err := ReadFrom(io.TeeReader(r, &content), limit)
+		if err == nil && !bytes.Equal(text, content.Bytes()) {
+			return nil, errors.New("the file is UTF-16 or has a byte order mark; save it as UTF-8 without that mark")
+		}
+		return text, err
+	})
+}
+
 // ReadSecret returns the password, token or shared key in a file of at most 1 MiB, without the line ends at its end. It
 // may contain any byte, because a key can be binary. Errors are of type *fs.PathError.
 func ReadSecret(path string) (string, error) {
 	text, err := readFile(path, maxSecretSize, decode)
 	return strings.TrimRight(string(text), "\r\n"), err
+}
+
+// ReadSecretLine returns the first line of a stream, without its line end. The line must be text of at most 1 MiB.
+// ReadSecretLine does not wait for the end of the stream.
+func ReadSecretLine(r io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(transform.NewReader(r, newDecoder()), maxSecretSize+1)).ReadBytes('\n')
+	if err == nil || errors.Is(err, io.EOF) {
+		line, err = ReadFrom(bytes.NewReader(line), maxSecretSize)
+	}
+	return strings.TrimRight(string(line), "\r\n"), err
+}
+
+// ReadCertPool returns the certificates in a PEM file, and an error if there are none.
+func ReadCertPool(path string) (*x509.CertPool, error) {
+	text, err := Read(path, MaxSize)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s contains no certificate in PEM format", path)
+	}
+	return pool, nil
 }
 
 // ReadKeyPair is like [tls.LoadX509KeyPair], but reads the files with [Read].
@@ -102,6 +139,8 @@ func decode(r io.Reader, limit int) ([]byte, error) {
 	if len(content) > limit {
 		return nil, fmt.Errorf("the file is larger than the limit of %d MiB", limit/MiB)
 	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
+	text, _, err := transform.Bytes(newDecoder(), content)
 	return text, err
 }
+
+func newDecoder() transform.Transformer { return unicode.BOMOverride(transform.Nop) }

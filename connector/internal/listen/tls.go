@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/certexpiry"
 	"github.com/natstomp/natstomp/connector/stompws"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // certPollInterval is how often the certificate files are checked for changes. Polling with stat is cheap and works on
@@ -100,7 +101,7 @@ func (t *TLS) Expiries() (chain, clientCA time.Time) {
 
 // load reads the files.
 func (f TLSFiles) load() (loadedTLS, error) {
-	cert, err := tls.LoadX509KeyPair(f.Certificate, f.Key)
+	cert, err := textfile.ReadKeyPair(f.Certificate, f.Key)
 	if err != nil {
 		return loadedTLS{}, fmt.Errorf("reading the certificate %s and its key: %w", f.Certificate, err)
 	}
@@ -114,7 +115,7 @@ func (f TLSFiles) load() (loadedTLS, error) {
 	}
 	loaded := loadedTLS{config: config, leaf: cert.Leaf, chainExpiry: certexpiry.OfChain(cert.Certificate)}
 	if f.ClientCA != "" {
-		caPEM, err := os.ReadFile(f.ClientCA)
+		caPEM, err := textfile.Read(f.ClientCA, textfile.MaxSize)
 		if err != nil {
 			return loadedTLS{}, fmt.Errorf("reading the client CA file: %w", err)
 		}

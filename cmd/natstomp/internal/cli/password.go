@@ -1,30 +1,25 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
-	"strings"
 
 	"golang.org/x/term"
-)
 
-// maxPasswordLineBytes limits how much of stdin is read as a password.
-const maxPasswordLineBytes = 4096
+	"github.com/natstomp/natstomp/connector/textfile"
+)
 
 // ReadNewPassword asks for a password twice, without showing it. If stdin is not a terminal, it returns the first line
 // of stdin instead.
 func (p Process) ReadNewPassword() (string, error) {
 	if !IsTerminal(p.Stdin) {
-		line, err := bufio.NewReader(io.LimitReader(p.Stdin, maxPasswordLineBytes)).ReadString('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
+		password, err := textfile.ReadSecretLine(p.Stdin)
+		if err != nil {
 			return "", fmt.Errorf("reading the password: %w", err)
 		}
-		password := strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r")
 		if password == "" {
 			return "", errors.New("no password on standard input; to be asked for one, run the command in a terminal (docker exec -it)")
 		}

@@ -2,12 +2,11 @@ package cli
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // TLSFlags holds the values of --tls-ca, --tls-cert and --tls-key.
@@ -30,7 +29,7 @@ func (f *TLSFlags) ClientConfig(serverName string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	switch {
 	case f.certFile != "" && f.keyFile != "":
-		keyPair, err := tls.LoadX509KeyPair(f.certFile, f.keyFile)
+		keyPair, err := textfile.ReadKeyPair(f.certFile, f.keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("--%[1]stls-cert, --%[1]stls-key: %[2]w", f.Prefix, err)
 		}
@@ -41,13 +40,9 @@ func (f *TLSFlags) ClientConfig(serverName string) (*tls.Config, error) {
 	if f.CAFile == "" {
 		return config, nil
 	}
-	pem, err := os.ReadFile(filepath.Clean(f.CAFile))
-	if err != nil {
+	var err error
+	if config.RootCAs, err = textfile.ReadCertPool(f.CAFile); err != nil {
 		return nil, fmt.Errorf("--%stls-ca: %w", f.Prefix, err)
-	}
-	config.RootCAs = x509.NewCertPool()
-	if !config.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("--%stls-ca: no PEM certificate found in %s", f.Prefix, f.CAFile)
 	}
 	return config, nil
 }

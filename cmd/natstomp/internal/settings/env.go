@@ -2,13 +2,13 @@ package settings
 
 import (
 	"fmt"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // configFileEnvVar is the environment variable that names the configuration file.
@@ -158,11 +158,10 @@ func (e *envParser) suggestVariable(name string) string {
 	return suggestName(name, e.knownVariableNames)
 }
 
-// readSecretFile returns the contents of a secret file without one trailing newline. If the setting is a list, newlines
-// in the file separate items just as commas do. On failure readSecretFile records an error and returns false.
+// readSecretFile returns the secret in a file. If the setting is a list, line ends in the file separate items just as
+// commas do. On failure readSecretFile records an error and returns false.
 func (e *envParser) readSecretFile(s source, k settingKey, fileName string) (string, bool) {
-	content, err := os.ReadFile(fileName)
-	text := strings.TrimSuffix(strings.TrimSuffix(string(content), "\n"), "\r")
+	text, err := textfile.ReadSecret(fileName)
 	switch {
 	case err != nil:
 		e.addError(s, k.path, quoteValue(fileName, false), "cannot be read: "+cli.FileErrorReason(err), "")
@@ -172,7 +171,7 @@ func (e *envParser) readSecretFile(s source, k settingKey, fileName string) (str
 		return "", false
 	}
 	if k.typ == reflect.TypeFor[[]string]() {
-		text = strings.NewReplacer("\r\n", ",", "\n", ",").Replace(text)
+		text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }), ",")
 	}
 	return text, true
 }

@@ -13,8 +13,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +22,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 const (
@@ -171,7 +170,7 @@ func (c *Client) urlFromConfig() (string, error) {
 // trustCertificate makes the client trust the first certificate in a PEM file. If the user cannot read the file, the
 // client trusts the system's certificate authorities.
 func (c *Client) trustCertificate(file string) {
-	text, _ := os.ReadFile(filepath.Clean(file)) // An unreadable file has no PEM blocks.
+	text, _ := textfile.Read(file, textfile.MaxSize) // An unreadable file has no PEM blocks.
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
 			c.tls.CAFile = file

@@ -2,17 +2,13 @@ package credentials
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
-
-// maxTokenSize limits how many bytes of a token are read from stdin. A longer token is truncated and then fails to
-// parse.
-const maxTokenSize = 64 << 10
 
 // NewTokenCommand returns the token command and its subcommands.
 func NewTokenCommand(p cli.Process) *cobra.Command {
@@ -34,8 +30,7 @@ func addTokenFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "token-file", "", "`file` with the JWT [$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")
 }
 
-// readToken reads a token from the file, the environment or stdin, in that order. A trailing newline in a file or on
-// stdin is removed.
+// readToken reads a token from the file, the environment or stdin, in that order.
 func readToken(p cli.Process, file string) (string, error) {
 	if file == "" {
 		if text := p.Getenv("NATSTOMP_TOKEN"); text != "" {
@@ -46,9 +41,9 @@ func readToken(p cli.Process, file string) (string, error) {
 	if file != "" {
 		return cli.ReadSecret(file)
 	}
-	text, err := io.ReadAll(io.LimitReader(p.Stdin, maxTokenSize))
+	text, err := textfile.ReadFrom(p.Stdin, textfile.MiB)
 	if err != nil {
 		return "", fmt.Errorf("reading the token: %w", err)
 	}
-	return strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r"), nil
+	return strings.TrimSpace(string(text)), nil
 }

@@ -10,9 +10,17 @@ import (
 
 // checkCanMatch records an error if the earlier patterns of queues.settings leave no queue for pattern.
 func (v *validator) checkCanMatch(path, pattern string, earlier *PatternIndex[string]) {
+	const maxComparisons = 20_000_000 // about 6,000 patterns, each with all earlier ones
+	if earlier.candidateCount > maxComparisons {
+		return // The error is recorded.
+	}
 	if hiding := HidingPatterns(pattern, earlier); hiding != nil {
 		v.addQuotedError(path, pattern, fmt.Sprintf("can never match, because the earlier entries %q match all its queues", hiding),
 			"only the first matching entry applies, so move this entry up or remove it")
+	}
+	if earlier.candidateCount > maxComparisons {
+		v.addQuotedError(path, pattern, "is one of too many patterns with the same text before their first wildcard",
+			"combine entries, or write the start of each name in full")
 	}
 }
 

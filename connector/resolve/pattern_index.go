@@ -10,6 +10,7 @@ import (
 type PatternIndex[T any] struct {
 	items             []T
 	positionsByPrefix map[string][]int
+	candidateCount    int // of all calls of Candidates
 }
 
 // Add appends an item that has the given patterns. Their wildcards are "*", ">" and "#".
@@ -38,5 +39,6 @@ func (x *PatternIndex[T]) Candidates(names ...string) (items []T) {
 	for _, i := range slices.Compact(positions) {
 		items = append(items, x.items[i])
 	}
+	x.candidateCount += len(items)
 	return items
 }

@@ -1,6 +1,7 @@
 package resolve
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,10 +10,25 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
+// maxRouterEntries limits destinations.hosts and destinations.bindings. The router searches these lists for each
+// destination, and compares all pairs of bindings.
+const maxRouterEntries = 2_000
+
+// limitEntries returns the first maxRouterEntries of list, and records an error if there are more.
+func limitEntries[T any](v *validator, path string, list []T, hint string) []T {
+	if len(list) <= maxRouterEntries {
+		return list
+	}
+	v.addError(path, "", fmt.Sprintf("has %d entries, but the limit is %d", len(list), maxRouterEntries), hint)
+	return list[:maxRouterEntries]
+}
+
 // checkDestinations checks the destinations section and sets v.router.
 func (v *validator) checkDestinations(c ValidationInput) {
 	c.Destinations = Destinations(c.Destinations, c.Headers.Dialect)
 	d := c.Destinations
+	d.Hosts = limitEntries(v, "destinations.hosts", d.Hosts, "use the policy to separate the users of one host")
+	d.Bindings = limitEntries(v, "destinations.bindings", d.Bindings, "a destination that ends in a slash binds all names below it")
 	withoutBindings := d
 	withoutBindings.Bindings = nil
 	r, err := router.New(withoutBindings)

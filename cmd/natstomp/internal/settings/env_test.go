@@ -59,13 +59,15 @@ func TestEnvErrors(t *testing.T) {
 func TestSecretFiles(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]string{
-		"secret":         "secret",
-		"secret\n":       "secret",
-		"secret\r\n":     "secret",
-		"secret\n\n":     "secret\n",
-		" se,cret ":      " se,cret ",
-		"two\nlines\n":   "two\nlines",
-		"\u00e4\x00\xff": "\u00e4\x00\xff",
+		"secret":                    "secret",
+		"secret\n":                  "secret",
+		"secret\r\n":                "secret",
+		"secret\n\n":                "secret",
+		"\ufeffsecret\r\n":          "secret",
+		"\xff\xfes\x00\r\x00\n\x00": "s",
+		" se,cret ":                 " se,cret ",
+		"two\nlines\n":              "two\nlines",
+		"\u00e4\x00\xff":            "\u00e4\x00\xff",
 	} {
 		s := configInputs{environ: []string{"NATSTOMP_AUTH_JWT_HMAC_SECRET_FILE=" + writeTempFile(t, content)}}
 		l := s.newLoader(t)
@@ -77,7 +79,7 @@ func TestSecretFiles(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", content, got, want)
 		}
 	}
-	for _, content := range []string{"a:b\nc:d\n", "a:b,c:d", "a:b\r\nc:d\r\n"} {
+	for _, content := range []string{"a:b\nc:d\n", "a:b,c:d", "a:b\r\nc:d\r\n", "\ufeffa:b\n\nc:d\n\n"} {
 		s := configInputs{environ: []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=" + writeTempFile(t, content)}}
 		config, _, err := s.newLoader(t).merge("")
 		if err != nil {

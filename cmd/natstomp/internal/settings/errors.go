@@ -53,6 +53,9 @@ func (e settingError) Error() string {
 	return e.source.String() + ": " + text
 }
 
+// MaxShownErrors is the number of errors that a command prints for one configuration.
+const MaxShownErrors = 100
+
 // Errors lists all errors found in a configuration.
 type Errors []settingError
 
@@ -76,20 +79,40 @@ func (e Errors) sort() {
 	})
 }
 
-// hasRelatedError reports whether e already has an error that is related to the setting at path. Related errors are
-// those for the same setting, for a parent or child, or for the same list entry.
+// invalidPaths returns the sorted paths of the settings that have failed to parse.
+func (e Errors) invalidPaths() []string {
+	var paths []string
+	for _, err := range e {
+		if err.Path != "" && !err.isDuplicate {
+			paths = append(paths, err.Path)
+		}
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+// hasRelatedPath reports whether sortedPaths has the setting at path, a parent or child of it, or a setting in the same
+// list entry.
 //
 // The loader uses this to suppress follow-up errors. A setting that failed to parse keeps its default value, and a
 // validation error about that default would be misleading.
-func (e Errors) hasRelatedError(path string) bool {
-	return slices.ContainsFunc(e, func(existingErr settingError) bool {
-		if existingErr.Path == "" || existingErr.isDuplicate {
-			return false
+func hasRelatedPath(sortedPaths []string, path string) bool {
+	path = cmp.Or(enclosingListEntry(path), path)
+	for _, childPrefix := range []string{path + ".", path + "["} {
+		if i, _ := slices.BinarySearch(sortedPaths, childPrefix); i < len(sortedPaths) && strings.HasPrefix(sortedPaths[i], childPrefix) {
+			return true
 		}
-		return existingErr.Path == path || isDescendantPath(path, existingErr.Path) || isDescendantPath(existingErr.Path, path) ||
-			enclosingListEntry(path) != "" && enclosingListEntry(path) == enclosingListEntry(existingErr.Path)
-	})
+	}
+	for ; path != ""; path = parentPath(path) {
+		if _, ok := slices.BinarySearch(sortedPaths, path); ok {
+			return true
+		}
+	}
+	return false
 }
+
+// parentPath returns the path of the section or list that contains path, or "" at the top.
+func parentPath(path string) string { return path[:max(strings.LastIndexAny(path, ".["), 0)] }
 
 // enclosingListEntry returns the path of the list element that contains path, such as "queues.settings[0]". It returns
 // "" if path is not inside a list.

@@ -4,12 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
@@ -17,6 +16,13 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
+)
+
+// The limits of a configuration file. They also apply after its aliases are expanded.
+const (
+	maxFileSize = 4 * textfile.MiB
+	maxNodes    = 300_000 // keys and values
 )
 
 // fileParser parses one configuration file. It walks the tree of YAML nodes itself and fills in the Config structs. The
@@ -29,12 +35,14 @@ type fileParser struct {
 	values     map[string]any    // the parsed values, by path
 	sources    map[string]source // the position of every key and list item, by path
 	errs       Errors
+
+	nodeCount, textSize int // of the keys and values that were read, each time that an alias refers to them
 }
 
 // readFile parses the named file. Errors are collected in the result and refer to the file by the given name.
 func readFile(name string, keys []settingKey) *fileParser {
 	f := newFileParser(name, keys)
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name, maxFileSize)
 	if err != nil {
 		f.addError(0, "", "", "cannot be read: "+cli.FileErrorReason(err), "")
 		return f
@@ -57,8 +65,9 @@ var topLevelKey = regexp.MustCompile(`(?m)^\w+:`)
 // parseSectionsSeparately parses each top-level section as a file of its own, so that a syntax error hides only the
 // settings of one section. It records no errors, and the line numbers of the values are relative to their section.
 func (f *fileParser) parseSectionsSeparately() {
+	const maxSections = 100
 	errs, end := f.errs, len(f.text)
-	for _, match := range slices.Backward(topLevelKey.FindAllStringIndex(f.text, -1)) {
+	for _, match := range slices.Backward(topLevelKey.FindAllStringIndex(f.text, maxSections)) {
 		f.parse(f.text[match[0]:end])
 		end = match[0]
 	}
@@ -87,6 +96,13 @@ func (f *fileParser) parse(text string) {
 	}
 	var scratchConfig commandConfig
 	f.readSection(document.Content[0], reflect.ValueOf(&scratchConfig).Elem(), "", true)
+	if f.isTooLarge() {
+		f.errs = nil // An alias repeats the errors of its anchor.
+		clear(f.values)
+		f.addError(1, "", "", fmt.Sprintf("the file has more than %d keys and values or %d MiB of text, if each alias counts as a copy",
+			maxNodes, maxFileSize/textfile.MiB), "use fewer entries, or patterns such as orders.*")
+		return
+	}
 	switch err := decoder.Decode(&nextDocument); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
@@ -106,54 +122,45 @@ func findInvalidCharacter(text string) (line int, reason string) {
 			line++
 		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)):
 			return line, "invalid UTF-8"
-		case r < ' ' && r != '\t' && r != '\r' || r == 0x7f:
+		case unicode.IsControl(r) && !strings.ContainsRune("\t\r\u0085", r):
 			return line, fmt.Sprintf("invalid control character %U", r)
 		}
 	}
 	return 0, ""
 }
 
-var yamlLinePrefix = regexp.MustCompile(`^line (\d+): `)
-
 // addSyntaxError records a syntax error from the YAML library.
 func (f *fileParser) addSyntaxError(text string, err error) {
-	reason, line := strings.TrimPrefix(err.Error(), "yaml: "), 1
-	if m := yamlLinePrefix.FindStringSubmatch(reason); m != nil {
-		reason = reason[len(m[0]):]
-		line, _ = strconv.Atoi(m[1])
+	e, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
+		e = &yaml.LoadError{Message: err.Error()}
 	}
-	f.addError(findSyntaxErrorLine(text, line), "", "", "invalid YAML: "+reason, "")
+	line, lineText := 1, ""
+	for number, s := range textfile.Lines(text) { // The end of the file counts as its last line.
+		if number <= e.Mark.Line {
+			line, lineText = number, s
+		}
+	}
+	reason, hint := e.Message, ""
+	switch characters := []rune(lineText); {
+	case e.Mark.Column > 0 && e.Mark.Column <= len(characters) && characters[e.Mark.Column-1] == '\t':
+		reason, hint = "the line is indented with a tab", "use spaces"
+	case e.Stage == yaml.ScannerStage && e.ContextMark.Line > 0: // The scanner may look far for the end of a token.
+		line = min(line, e.ContextMark.Line)
+	case strings.Contains(e.ContextMsg, "flow") && e.ContextMark.Line < line:
+		hint = fmt.Sprintf("the bracket on line %d is still open", e.ContextMark.Line)
+	}
+	f.addError(line, "", "", "invalid YAML: "+reason, hint)
 }
 
-// findSyntaxErrorLine returns the line number of the YAML syntax error in text. The YAML library's own line number,
-// reportedLine, is sometimes wrong or missing. The function therefore drops lines from the end of text until the
-// remainder is valid YAML, and returns the line after that remainder. It falls back to reportedLine if this search
-// would take too long.
-func findSyntaxErrorLine(text string, reportedLine int) int {
-	// Each attempt parses the file again, with one line less. Limiting the attempts keeps the search well under a
-	// second.
-	const maxAttempts = 1500
-	lines := strings.SplitAfter(text, "\n")
-	for n := len(lines) - 1; n > 0; n-- {
-		if n < len(lines)-maxAttempts {
-			return reportedLine
-		}
-		if isYAML(strings.Join(lines[:n], "")) {
-			return n + 1
-		}
-	}
-	return 1
+// countNode counts a key or a value toward the limits, and reports whether it is within them.
+func (f *fileParser) countNode(n *yaml.Node) bool {
+	f.nodeCount++
+	f.textSize += len(resolveAlias(n).Value)
+	return !f.isTooLarge()
 }
 
-func isYAML(text string) bool {
-	decoder := yaml.NewDecoder(strings.NewReader(text))
-	for {
-		var document yaml.Node
-		if err := decoder.Decode(&document); err != nil {
-			return errors.Is(err, io.EOF)
-		}
-	}
-}
+func (f *fileParser) isTooLarge() bool { return f.nodeCount > maxNodes || f.textSize > maxFileSize }
 
 // readSection parses a YAML mapping into the struct v. If shouldRecordValues is true, each setting is also stored in
 // f.values. Callers pass false for a mapping inside a list, because f.values stores a list as a single value.
@@ -171,7 +178,7 @@ func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, sho
 	}
 	fields := sectionFields(v.Type())
 	firstLineByKey := map[string]int{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
+	for i := 0; i+1 < len(n.Content) && f.countNode(n.Content[i]); i += 2 {
 		name, value := n.Content[i], n.Content[i+1]
 		childPath := joinPath(path, name.Value)
 		if firstLine, ok := firstLineByKey[name.Value]; ok && name.Kind == yaml.ScalarNode {
@@ -221,6 +228,11 @@ func (f *fileParser) findField(name *yaml.Node, childPath string, fields []secti
 		f.addError(name.Line, strings.TrimSuffix(childPath, "."), "", "has a key that is "+describeNode(resolveAlias(name)), "keys must be plain strings")
 	case name.Value == "<<":
 		f.addError(name.Line, childPath, "", "is not supported", "list the settings instead of using a YAML merge key")
+	case strings.Contains(name.Value, "."):
+		section, key, _ := strings.Cut(name.Value, ".")
+		f.addError(name.Line, childPath, "", "has a dot in its key", fmt.Sprintf("write %s: on a line of its own, and indent %s below it", section, key))
+	case len(f.errs) >= MaxShownErrors: // A suggestion takes time, and would not be shown.
+		f.addError(name.Line, childPath, "", "unknown setting", "")
 	default:
 		hint := suggestName(name.Value, names)
 		if hint == "" {
@@ -233,6 +245,9 @@ func (f *fileParser) findField(name *yaml.Node, childPath string, fields []secti
 
 // readValue parses a section, list or scalar into v.
 func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSecret, shouldRecordValues bool) {
+	if !f.countNode(n) {
+		return
+	}
 	if isSection(v.Type()) {
 		f.readSection(n, v, path, shouldRecordValues)
 		return
@@ -264,9 +279,9 @@ func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, isSecr
 		return false
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
-	for i, item := range n.Content {
+	for i := 0; i < len(n.Content) && !f.isTooLarge(); i++ {
 		childPath := fmt.Sprintf("%s[%d]", path, i)
-		f.readValue(item, v.Index(i), childPath, isSecret, false)
+		f.readValue(n.Content[i], v.Index(i), childPath, isSecret, false)
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -66,18 +67,68 @@ func TestFileErrors(t *testing.T) {
 
 		{"syntax error in the first line", "log: level: info\n", []string{"file:1: invalid YAML: mapping values are not allowed in this context"}},
 		{"syntax error in a later line", "log:\n  level: info\n a: b\n", []string{"file:3: invalid YAML: did not find expected key"}},
-		{"bracket", "log: {}\nlimits: [1\nrpc: {}\n", []string{"file:2: invalid YAML: did not find expected ',' or ']'"}},
+		{"bracket", "log: {}\nlimits: [1\nrpc: {}\n", []string{"file:3: invalid YAML: did not find expected ',' or ']' (the bracket on line 2 is still open)"}},
 		{"quote", "log: {}\nrpc: {}\nnats: {url: 'x}\n", []string{"file:3: invalid YAML: found unexpected end of stream"}},
-		{"tab", "log:\n\tlevel: info\n", []string{"file:2: invalid YAML: found character that cannot start any token"}},
+		{"tab", "log:\n\tlevel: info\n", []string{"file:2: invalid YAML: the line is indented with a tab (use spaces)"}},
+		{"tab after a value", "log:\r\n  level: info\r\n\tformat: text\r\n", []string{"file:3: invalid YAML: the line is indented with a tab (use spaces)"}},
+		{"missing colon", "log: {}\nlimits\n\nrpc: {}\n", []string{"file:2: invalid YAML: could not find expected ':'"}},
+		{"early quote", "nats: {url: 'x}\nlog: {}\nrpc: {}\n", []string{"file:1: invalid YAML: found unexpected end of stream"}},
+		{"syntax error in a long file", "log:\n  level: info\n a: b\n" + strings.Repeat("rpc: {}\n", 10_000), []string{"file:3: invalid YAML: did not find expected key"}},
+		{"C1 control character", "log: {}\nlimits: \u009b\n", []string{"file:2: invalid control character U+009B"}},
+		{"flat key", "limits.body: 1MiB\n", []string{"file:1: limits.body: has a dot in its key (write limits: on a line of its own, and indent body below it)"}},
 		{"unknown alias", "log: {}\nlimits: *other\n", []string{"file:2: invalid YAML: unknown anchor 'other' referenced"}},
 		{"control character", "log: {}\nlimits: \x01\n", []string{"file:2: invalid control character U+0001"}},
 		{"invalid UTF-8", "log: {}\n\nlimits: \xff\n", []string{"file:3: invalid UTF-8"}},
-		{"UTF-16", "\xff\xfel\x00", []string{"file:1: invalid UTF-8"}},
+		{"UTF-16", "\xff\xfe\n\x00\xf6\x00:\x00", []string{"file:2: ö: unknown setting"}},
+		{"UTF-16 without a mark", "l\x00", []string{"file: cannot be read: the file is not text, or is UTF-16 without a byte order mark; save it as UTF-8"}},
+		{"too large", strings.Repeat("\n", maxFileSize+1), []string{"file: cannot be read: the file is larger than the limit of 4 MiB"}},
 		{"syntax error in the second document", "log: {}\n---\na: [\n", []string{"file:3: invalid YAML: did not find expected node content"}},
 	} {
 		if got := loadErrors(t, configInputs{file: test.fileContent}); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got\n%s\nwant\n%s", test.name, strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 		}
+	}
+}
+
+func TestAliasesCountAsCopies(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		"destinations: {exchanges: [&e {bindings: [&b {to: [&t a" + strings.Repeat(", *t", 999) + "]}" +
+			strings.Repeat(", *b", 999) + "]}" + strings.Repeat(", *e", 999) + "]}",
+		"queues: {declare: [&a " + strings.Repeat("a", 100_000) + strings.Repeat(", *a", 999) + "]}",
+	} {
+		if got := loadErrors(t, configInputs{file: text}); len(got) != 1 || !strings.Contains(got[0], "if each alias counts as a copy") {
+			t.Errorf("%.50s: got %d errors: %.200s", text, len(got), strings.Join(got, "\n"))
+		}
+	}
+}
+
+func TestRouterListLimits(t *testing.T) {
+	t.Parallel()
+	for list, entry := range map[string]string{"hosts": "h%d", "bindings": "{destination: /topic/t%d, subject: s%[1]d}"} {
+		text := "destinations:\n  " + list + ":\n"
+		for i := range 2000 {
+			text += "  - " + fmt.Sprintf(entry, i) + "\n"
+		}
+		if got := loadErrors(t, configInputs{file: text}); got != nil {
+			t.Errorf("%s at the limit: got %.200q", list, got[0])
+		}
+		got := loadErrors(t, configInputs{file: text + "  - " + fmt.Sprintf(entry, 2000)})
+		if len(got) != 1 || !strings.Contains(got[0], list+": has 2001 entries, but the limit is 2000") {
+			t.Errorf("%s beyond the limit: got %.200q", list, got)
+		}
+	}
+}
+
+func TestTooManySimilarPatterns(t *testing.T) {
+	t.Parallel()
+	var text strings.Builder
+	for i := range 7000 {
+		fmt.Fprintf(&text, "{queue: '*.%d'}, ", i)
+	}
+	got := loadErrors(t, configInputs{file: "queues: {settings: [" + text.String() + "]}"})
+	if len(got) != 1 || !strings.Contains(got[0], `"*.6325" is one of too many patterns`) {
+		t.Errorf("got %.200q", got)
 	}
 }
 
@@ -108,6 +159,9 @@ func FuzzFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		name := writeTempFile(t, text)
 		parsedFile := readFile(name, keys)
+		if strings.Contains(text, "\x00") {
+			return // Such a file is not text, so the error has no line.
+		}
 		for _, fileErr := range parsedFile.errs {
 			if fileErr.source.line < 1 || fileErr.source.line > strings.Count(text, "\n")+strings.Count(text, "\r")+2 && !strings.ContainsAny(text, "\u0085\u2028\u2029") {
 				t.Errorf("%q: error in line %d: %v", text, fileErr.source.line, fileErr)

@@ -183,9 +183,9 @@ func (l *loader) addError(s source, path, value, reason, hint string) {
 func (l *loader) validate(config commandConfig) {
 	var fieldErrs connector.FieldErrors
 	if errors.As(config.Validate(), &fieldErrs) {
-		parseErrs := slices.Clone(l.errs)
+		invalidPaths := l.errs.invalidPaths()
 		for _, f := range fieldErrs {
-			if !parseErrs.hasRelatedError(f.Path) {
+			if !hasRelatedPath(invalidPaths, f.Path) {
 				l.errs = append(l.errs, settingError{source: l.sourceOf(f.Path), FieldError: f})
 			}
 		}
@@ -330,7 +330,7 @@ func (l *loader) sourceOf(path string) source {
 		return s
 	}
 	for ancestor := path; ancestor != ""; {
-		ancestor = ancestor[:max(strings.LastIndexAny(ancestor, ".["), 0)]
+		ancestor = parentPath(ancestor)
 		if s, ok := l.sources[ancestor]; ok && ancestor != "" {
 			return s
 		}

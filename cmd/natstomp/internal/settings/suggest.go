@@ -12,6 +12,9 @@ func suggestName(name string, knownNames []string) string {
 	// The prefix that all environment variables share does not make two names more similar.
 	closestName, bestDistance := "", 1+len(strings.TrimPrefix(name, envPrefix))/3
 	for _, k := range knownNames {
+		if len(name)-len(k) > bestDistance {
+			continue // The distance is at least that difference, and takes long to compute for a huge name.
+		}
 		d := levenshtein.ComputeDistance(strings.ToLower(name), strings.ToLower(k))
 		if d < bestDistance || d == bestDistance && closestName == "" {
 			closestName, bestDistance = k, d

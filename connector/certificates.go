@@ -129,7 +129,7 @@ func sharesAuthority(file, otherFile string) bool {
 
 // readCertificates returns the valid certificates in a PEM file.
 func readCertificates(path string) (certificates []*x509.Certificate) {
-	text, _ := textfile.Read(path, textfile.MaxSize) // The listener that uses the file reports the error.
+	text, _ := textfile.ReadPEM(path) // The listener that uses the file reports the error.
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			certificates = append(certificates, c)

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,6 +88,9 @@ func checkFile(name, source string) error {
 		importPath, err := strconv.Unquote(spec.Path.Value)
 		errs = append(errs, err, checkImport(name, importPath))
 	}
+	if call := directFileRead.FindString(source); call != "" && !canReadFilesDirectly(name) {
+		errs = append(errs, fmt.Errorf("%s...) bypasses connector/textfile, which reads the text files of users", call))
+	}
 	for _, group := range file.Comments {
 		if strings.HasPrefix(group.Text(), "Output:") {
 			continue // The expected output of an example cannot be wrapped.
@@ -101,6 +105,14 @@ func checkFile(name, source string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+var directFileRead = regexp.MustCompile(`\b(os\.ReadFile|tls\.LoadX509KeyPair)\(`)
+
+// canReadFilesDirectly reports whether the named file is outside the product, or reads what natstomp has stored.
+func canReadFilesDirectly(name string) bool {
+	return strings.HasSuffix(name, "_test.go") || !isProduct(path.Dir(name)) ||
+		matchesAny([]string{"bridge/internal/...", "bridge/dataformat/...", "bridge/limits_record.go", "bridge/broker/watermarks.go"}, name)
 }
 
 // checkImport returns an error if the named file may not import a package. Tests and examples may import any library

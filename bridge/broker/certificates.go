@@ -47,6 +47,6 @@ func embeddedExpiries(opts *server.Options, cluster config.Cluster) map[string]t
 
 // readOrNil returns the content of a file, or nil if path is empty or the file cannot be read.
 func readOrNil(path string) []byte {
-	data, _ := textfile.Read(path, textfile.MaxSize)
+	data, _ := textfile.ReadPEM(path)
 	return data
 }

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -32,19 +34,17 @@ func readConfigFile(path string) (*server.Options, error) {
 	if path == "" {
 		return opts, nil
 	}
-	text, err := textfile.Read(path, maxConfigFileSize)
-	if err != nil {
-		return nil, err
+	input, parse, process := path, conf.ParseFileWithChecks, opts.ProcessConfigFile
+	text, plainErr := textfile.ReadPlain(path, maxConfigFileSize)
+	if plainErr != nil {
+		// nats-server also takes the decoded text, but would then look for includes in the wrong directory.
+		var err error
+		if text, err = textfile.Read(path, maxConfigFileSize); err != nil || bytes.Contains(bytes.ToLower(text), []byte("include")) {
+			return nil, cmp.Or(err, plainErr)
+		}
+		input, parse, process = string(text), conf.ParseWithChecks, opts.ProcessConfigString
 	}
-	input, parse, process := string(text), conf.ParseWithChecks, opts.ProcessConfigString
-	if strings.Contains(strings.ToLower(input), "include") {
-		// Includes are relative to the file, so nats-server needs its path.
-		input, parse, process = path, conf.ParseFileWithChecks, opts.ProcessConfigFile
-		err = checkServerFile(path, nil)
-	} else {
-		err = checkNamedFiles(path, text, nil)
-	}
-	if err != nil {
+	if err := checkNamedFiles(path, text, nil); err != nil {
 		return nil, err
 	}
 	values, err := parse(input) // The result has the keys of included files too.
@@ -71,35 +71,28 @@ func readConfigFile(path string) (*server.Options, error) {
 // fileReferencePattern matches a key that names a file, and its value. It also matches comments and other strings, in
 // order to skip them.
 var fileReferencePattern = regexp.MustCompile(
-	`(?i)["']?\b(include|cert_file|key_file|ca_file)["']?[\s:=]+("[^"]*"|'[^']*'|[^\s;,}]+)|(?:#|//).*|".*?"|'.*?'`)
+	`(?i)(\binclude|\b(?:cert|key|ca)_file|"(?:cert|key|ca)_file")[\s:=]+("[^"]*"|'[^']*'|[^\s;,}]+)|(?:#|//).*|".*?"|'.*?'`)
 
-// checkServerFile checks a file that nats-server reads itself, because the server has no size limit and does not name a
-// byte order mark as the cause of an error. includedBy lists the files that lead to this one.
-func checkServerFile(path string, includedBy []string) error {
+// checkNamedFiles checks the includes, certificates and keys that text names, which is the file at path. nats-server
+// reads them itself, has no size limit, and does not name a byte order mark as the cause of an error. includedBy lists
+// the files that lead to this one.
+func checkNamedFiles(path string, text []byte, includedBy []string) error {
 	if slices.Contains(includedBy, path) {
 		return fmt.Errorf("%s includes itself", path)
 	}
-	text, err := textfile.ReadPlain(path, maxConfigFileSize)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // The name may be a variable. Otherwise nats-server reports the error.
-	}
-	if err != nil {
-		return err
-	}
-	return checkNamedFiles(path, text, includedBy)
-}
-
-// checkNamedFiles calls checkServerFile for the includes, certificates and keys in text, which is the file at path.
-func checkNamedFiles(path string, text []byte, includedBy []string) error {
 	for _, match := range fileReferencePattern.FindAllStringSubmatch(string(text), -1) {
-		key, name := match[1], strings.Trim(match[2], `"'`)
+		name, isInclude := strings.Trim(match[2], `"'`), strings.EqualFold(match[1], "include")
 		if name == "" {
 			continue
 		}
-		if strings.EqualFold(key, "include") {
+		if isInclude {
 			name = filepath.Join(filepath.Dir(path), name)
 		}
-		if err := checkServerFile(name, append(includedBy, path)); err != nil {
+		namedText, err := textfile.ReadPlain(name, maxConfigFileSize)
+		if err == nil && isInclude {
+			err = checkNamedFiles(name, namedText, append(includedBy, path))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A name may be a variable. nats-server reports other ones.
 			return err
 		}
 	}

@@ -69,5 +69,10 @@ func tlsOption(files config.NATSTLS) nats.Option {
 	if files.CAFile != "" {
 		readAuthorities = func() (*x509.CertPool, error) { return textfile.ReadCertPool(files.CAFile) }
 	}
-	return nats.ClientTLSConfig(readCertificate, readAuthorities)
+	return func(o *nats.Options) error {
+		if err := nats.ClientTLSConfig(readCertificate, readAuthorities)(o); err != nil {
+			return fmt.Errorf("nats.tls: %w", err)
+		}
+		return nil
+	}
 }

@@ -127,7 +127,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 	runAndCheck(t, 2, "--tls-ca: open ", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "missing.pem")
 	runAndCheck(t, 2, "--tls-cert and --tls-key must be used together", "pub", "--url", urls.tls, "/topic/x", "--tls-cert", "client_test.go")
 	runAndCheck(t, 2, "--tls-cert, --tls-key: ", "pub", "--url", urls.tls, "/topic/x", "--tls-cert", "client_test.go", "--tls-key", "missing.key")
-	runAndCheck(t, 2, "no PEM certificate found", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "client_test.go")
+	runAndCheck(t, 2, "contains no certificate", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "client_test.go")
 }
 
 func TestCredentials(t *testing.T) {

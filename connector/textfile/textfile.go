@@ -59,11 +59,13 @@ func ReadPlain(path string, limit int) ([]byte, error) {
 	})
 }
 
-// ReadSecret returns the password, token or shared key in a file of at most 1 MiB, without the line ends at its end. It
-// may contain any byte, because a key can be binary. Errors are of type *fs.PathError.
+// ReadSecret returns the password, token or shared key in a file of at most 1 MiB, without the line end and blank lines
+// at its end. It may contain any byte, because a key can be binary. Errors are of type *fs.PathError.
 func ReadSecret(path string) (string, error) {
 	text, err := readFile(path, maxSecretSize, decode)
-	return strings.TrimRight(string(text), "\r\n"), err
+	end := len(bytes.TrimRight(text, " \t\r\n"))
+	end = len(text) - len(bytes.TrimLeft(text[end:], " \t")) // Spaces on the last line belong to the secret.
+	return string(text[:end]), err
 }
 
 // ReadSecretLine returns the first line of a stream, without its line end. The line must be text of at most 1 MiB.
@@ -76,9 +78,16 @@ func ReadSecretLine(r io.Reader) (string, error) {
 	return strings.TrimRight(string(line), "\r\n"), err
 }
 
+// ReadPEM returns the text of a PEM file. A chain that was concatenated from several files can have a byte order mark
+// before each block, and encoding/pem would skip those blocks.
+func ReadPEM(path string) ([]byte, error) {
+	text, err := Read(path, MaxSize)
+	return bytes.ReplaceAll(text, []byte("\ufeff"), nil), err
+}
+
 // ReadCertPool returns the certificates in a PEM file, and an error if there are none.
 func ReadCertPool(path string) (*x509.CertPool, error) {
-	text, err := Read(path, MaxSize)
+	text, err := ReadPEM(path)
 	if err != nil {
 		return nil, err
 	}
@@ -89,13 +98,13 @@ func ReadCertPool(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// ReadKeyPair is like [tls.LoadX509KeyPair], but reads the files with [Read].
+// ReadKeyPair is like [tls.LoadX509KeyPair], but reads the files with [ReadPEM].
 func ReadKeyPair(certificatePath, keyPath string) (tls.Certificate, error) {
-	certificate, err := Read(certificatePath, MaxSize)
+	certificate, err := ReadPEM(certificatePath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := Read(keyPath, MaxSize)
+	key, err := ReadPEM(keyPath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

@@ -3,6 +3,7 @@ package textfile_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -59,6 +60,7 @@ func TestReadRefuses(t *testing.T) {
 
 func TestReadSecret(t *testing.T) {
 	for content, want := range map[string]string{
+		"a \n  \n":                    "a ",
 		" a b \n":                     " a b ",
 		"\ufeffa\r\n\r\n":             "a",
 		"\xff\xfea\x00\r\x00\n\x00":   "a",
@@ -77,5 +79,44 @@ func TestLines(t *testing.T) {
 	}
 	if want := []string{"1a", "2b", "3", "4c", "5d", "6e"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestReadPlain(t *testing.T) {
+	if got, err := textfile.ReadPlain(write(t, "aö"), textfile.MiB); err != nil || string(got) != "aö" {
+		t.Errorf("got %q and %v", got, err)
+	}
+	for _, content := range []string{"\ufeffa", "\xff\xfea\x00"} {
+		if _, err := textfile.ReadPlain(write(t, content), textfile.MiB); err == nil || !strings.Contains(err.Error(), "byte order mark") {
+			t.Errorf("%q: got %v, want an error that names the byte order mark", content, err)
+		}
+	}
+}
+
+func TestReadSecretLine(t *testing.T) {
+	for content, want := range map[string]string{
+		"":                               "",
+		"a":                              "a",
+		" a b \nc":                       " a b ",
+		"\ufeffa\r\n":                    "a",
+		"\xff\xfea\x00\r\x00\n\x00b\x00": "a",
+	} {
+		if got, err := textfile.ReadSecretLine(strings.NewReader(content)); err != nil || got != want {
+			t.Errorf("%q: got %q and %v, want %q", content, got, err, want)
+		}
+	}
+	for content, want := range map[string]string{
+		"a\x00b\x00\n\x00":                  "UTF-16 without a byte order mark",
+		strings.Repeat("a", textfile.MiB+1): "limit of 1 MiB",
+	} {
+		if _, err := textfile.ReadSecretLine(strings.NewReader(content)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	r, w := io.Pipe()
+	defer w.Close()
+	go func() { _, _ = io.WriteString(w, "secret\n") }()
+	if got, err := textfile.ReadSecretLine(r); err != nil || got != "secret" {
+		t.Errorf("a pipe that stays open: got %q and %v", got, err)
 	}
 }

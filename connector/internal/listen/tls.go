@@ -115,7 +115,7 @@ func (f TLSFiles) load() (loadedTLS, error) {
 	}
 	loaded := loadedTLS{config: config, leaf: cert.Leaf, chainExpiry: certexpiry.OfChain(cert.Certificate)}
 	if f.ClientCA != "" {
-		caPEM, err := textfile.Read(f.ClientCA, textfile.MaxSize)
+		caPEM, err := textfile.ReadPEM(f.ClientCA)
 		if err != nil {
 			return loadedTLS{}, fmt.Errorf("reading the client CA file: %w", err)
 		}

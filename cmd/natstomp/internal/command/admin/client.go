@@ -170,7 +170,7 @@ func (c *Client) urlFromConfig() (string, error) {
 // trustCertificate makes the client trust the first certificate in a PEM file. If the user cannot read the file, the
 // client trusts the system's certificate authorities.
 func (c *Client) trustCertificate(file string) {
-	text, _ := textfile.Read(file, textfile.MaxSize) // An unreadable file has no PEM blocks.
+	text, _ := textfile.ReadPEM(file) // An unreadable file has no PEM blocks.
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
 			c.tls.CAFile = file

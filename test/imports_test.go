@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"bridge/broker", "bridge/dataformat", "bridge/internal/..."},
 	{"bridge/certexpiry", "bridge/message", "bridge/network", "bridge/share", "bridge/warning"},
 	{"router/..."},
-	{"connector/adminapi", "connector/config", "connector/frame", "connector/textfile"},
+	{"connector/adminapi", "connector/config", "connector/frame", "connector/safetext", "connector/textfile"},
 }
 
 // importersByLibrary lists, for each third-party library, the product packages that may import it. The longest matching

@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // Quorum says whether the cluster can store messages.
@@ -197,10 +198,10 @@ func (s *Status) findNodeProblems(leaderKnowsTooFewNodes bool) {
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again", n.Name)
 		case n.State == Down && s.Quorum == QuorumOK && leaderKnowsTooFewNodes:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable, and no queues can be created without it; "+
-				"start it again, or start a new node and run \"natstomp cluster remove %[1]s\"", n.Name)
+				"start it again, or start a new node and run \"natstomp cluster remove %s\"", n.Name, safetext.QuoteArguments(n.Name))
 		case n.State == Down:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again, "+
-				"or replace it with a new node and run \"natstomp cluster remove %[1]s\"", n.Name)
+				"or replace it with a new node and run \"natstomp cluster remove %s\"", n.Name, safetext.QuoteArguments(n.Name))
 		case n.State == NotMember:
 			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
 				"a node with the name of a removed one can join 5 minutes after that removal", n.Name)

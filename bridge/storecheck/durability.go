@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/safetext"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -41,8 +42,8 @@ func (c *Checker) checkDurability(ctx context.Context, streams []*jetstream.Stre
 				"consume its messages, which would be lost, and then recreate the stream with file storage", name, c.cfg.Broker.Durability())
 		case replicas >= want:
 		case !hasRole && !hasInternalName(name) && !isSessionStream(&info.Config):
-			texts[name] = fmt.Sprintf("stream %s has %d of %d replicas, and natstomp does not manage it; run: nats stream edit %[1]s --replicas %[3]d",
-				name, replicas, want)
+			texts[name] = fmt.Sprintf("stream %s has %d of %d replicas, and natstomp does not manage it; run: nats stream edit --replicas %[3]d %[4]s",
+				name, replicas, want, safetext.QuoteArguments(name))
 		default:
 			err := timeoutErr
 			if err == nil {

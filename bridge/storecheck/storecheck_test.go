@@ -239,7 +239,7 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 		"natstomp_format":         "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_limits":         "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_health":         "has 1 of 3 replicas, and adding replicas failed",
-		"BOUND":                   "nats stream edit BOUND --replicas 3",
+		"BOUND":                   "nats stream edit --replicas 3 BOUND",
 	})
 }
 

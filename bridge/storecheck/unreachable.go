@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/safetext"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -35,7 +36,8 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 		name := info.Config.Name
 		if isSessionStream(&info.Config) && info.State.Msgs > 0 && !c.cfg.Bridge.SessionQueues.IsEnabled() {
 			unreachable[name] = fmt.Sprintf("stream %s has %d messages of session queues, but queues.sessions is empty; "+
-				"restore that setting to read or discard them, or remove them with: nats stream purge %[1]s", name, info.State.Msgs)
+				"restore that setting to read or discard them, or remove them with: nats stream purge %s",
+				name, info.State.Msgs, safetext.QuoteArguments(name))
 		}
 		role, ok := bridge.RoleOfStream(&info.Config)
 		if !ok || role.Pattern == router.Events && c.cfg.Destinations.Subjects.Topic == "" {
@@ -43,7 +45,8 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 		}
 		if info.State.Msgs > 0 && c.cfg.Router.CheckHost(role.Channel) != nil {
 			unreachable[name] = fmt.Sprintf("no client can read the %d messages of queue %s, because its name starts with @ but not "+
-				"with a host in destinations.hosts; add the host, or run: natstomp queues move %[2]s TARGET", info.State.Msgs, role.Channel)
+				"with a host in destinations.hosts; add the host, or run: natstomp queues move %s TARGET",
+				info.State.Msgs, role.Channel, safetext.QuoteArguments(role.Channel))
 			continue
 		}
 		isUnreachable := c.newUnreachableTest(role)
@@ -62,8 +65,8 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 		}
 		if count > 0 {
 			unreachable[name] = fmt.Sprintf("stream %s has at least %d messages that no destination maps to, with subjects such as %s; "+
-				"restore the previous value of %s to read them, or remove them with: nats stream purge %[1]s --subject SUBJECT",
-				name, count, example, settingByPattern[role.Pattern])
+				"restore the previous value of %s to read them, or remove them with: nats stream purge --subject SUBJECT %s",
+				name, count, example, settingByPattern[role.Pattern], safetext.QuoteArguments(name))
 		} else if !slices.ContainsFunc(info.Config.Subjects, isUnreachable) {
 			reachable[name] = info.Created
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 const (
@@ -129,7 +130,7 @@ func (r *trimRound) describeHolders() (map[string]string, error) {
 		d, isDurable := r.cfg.durableOf(s.info)
 		name, command := d.describe(), "natstomp subscriptions purge "+d.ID()
 		if !isDurable {
-			name, command = "the NATS consumer "+d.Consumer, "nats consumer rm "+d.Stream+" "+d.Consumer
+			name, command = "the NATS consumer "+d.Consumer, "nats consumer rm "+safetext.QuoteArguments(d.Stream, d.Consumer)
 		}
 		texts[d.ID()] = fmt.Sprintf("durable subscriptions use %d%% of store.max_bytes, and at the limit their topics reject messages; "+
 			"%s holds about %d KiB; consume its messages, discard them with `%s`, or raise store.max_bytes", percent, name, s.bytes>>10, command)

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // auditFile is the append-only file of the audit log. It supports log rotation through reopen, and is safe for
@@ -62,7 +63,7 @@ func (a *auditFile) logger() *slog.Logger {
 	if a == nil {
 		return nil
 	}
-	return slog.New(slog.NewJSONHandler(a, nil))
+	return slog.New(slog.NewJSONHandler(safetext.JSONWriter{Out: a}, nil))
 }
 
 // Write implements io.Writer. It reports a failed write in the process log. Further failures are not logged until a

@@ -6,6 +6,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // newLogger returns the process logger, which writes to w, and the variable that changes its level at run time.
@@ -16,5 +17,5 @@ func newLogger(c connector.Log, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	if c.Format == "text" || c.Format == "auto" && cli.IsTerminal(w) {
 		return slog.New(slog.NewTextHandler(w, options)), level
 	}
-	return slog.New(slog.NewJSONHandler(w, options)), level
+	return slog.New(slog.NewJSONHandler(safetext.JSONWriter{Out: w}, options)), level
 }

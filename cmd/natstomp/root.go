@@ -27,6 +27,8 @@ const (
 
 // run executes the command line args, which exclude the program name, and returns the exit code.
 func run(args []string, p cli.Process) int {
+	p.Stdout = cli.GuardTerminal(p.Stdout)
+	p.Stderr = cli.GuardTerminal(p.Stderr)
 	root := newRootCommand(p)
 	root.SetArgs(args)
 	root.SetOut(p.Stdout)
@@ -42,6 +44,9 @@ func run(args []string, p cli.Process) int {
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\nRun '%s --help' for usage.\n", err, usageErr.Command))
 		return exitUsage
 	case errors.As(err, &configErrs):
+		if len(configErrs) > settings.MaxShownErrors {
+			err = fmt.Errorf("%w\nand %d more", configErrs[:settings.MaxShownErrors], len(configErrs)-settings.MaxShownErrors)
+		}
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.FormatCount(len(configErrs), "error")))
 	default:
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\n", err))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // requestTimeout bounds the handling of one API request.
@@ -108,12 +109,15 @@ func setResponseHeaders(w http.ResponseWriter, contentType string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 }
 
+// newEncoder returns an encoder that also escapes control and format characters.
+func newEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(safetext.JSONWriter{Out: w}) }
+
 // writeJSON writes a response with v as its body.
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	setResponseHeaders(w, "application/json")
 	w.WriteHeader(status)
 	// A write error means that the client has disconnected, so the error is ignored.
-	_ = json.NewEncoder(w).Encode(v)
+	_ = newEncoder(w).Encode(v)
 }
 
 // writeText writes a response with a plain-text body.

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"time"
@@ -55,7 +54,7 @@ func handlePeek(wildcard string, peek func(context.Context, string, MessageQuery
 // response, and keeps it alive through proxies.
 func handleWatch(s Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, encoder := http.NewResponseController(w), json.NewEncoder(w)
+		c, encoder := http.NewResponseController(w), newEncoder(w)
 		var lastEmptyLineAt time.Time
 		err := s.WatchQueue(r.Context(), r.PathValue("name"), parseMessageFilter(r.URL.Query()), func(events []adminapi.QueueEvent) (err error) {
 			// The error is ignored, because the host application's HTTP server may not support write deadlines.

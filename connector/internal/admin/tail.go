@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // TailQuery selects the messages for a live tail, which streams a topic's messages to an operator over HTTP.
@@ -99,7 +100,7 @@ func handleTail(s Server) http.Handler {
 		setResponseHeaders(w, "application/x-ndjson")
 		if err := writeTailResponse(w, r, t, lines); err != nil {
 			// A write error means that the client has disconnected, so the error is ignored.
-			_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
+			_ = newEncoder(w).Encode(map[string]string{"error": err.Error()})
 		}
 	})
 }
@@ -114,7 +115,7 @@ func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscriptio
 	for {
 		// The error is ignored, because the host application's HTTP server may not support write deadlines.
 		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout))
-		if _, err := w.Write(line); err != nil || len(lines) == 0 && c.Flush() != nil {
+		if _, err := (safetext.JSONWriter{Out: w}).Write(line); err != nil || len(lines) == 0 && c.Flush() != nil {
 			return err
 		}
 		select {

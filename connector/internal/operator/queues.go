@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/connector/safetext"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -181,7 +182,8 @@ func (o *Operator) resolveQueue(ctx context.Context, name string) (router.Route,
 	}
 	route, err := resolve.QueueRoute(o.cfg.Env.Router, name)
 	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(name); isVirtual {
-		err = fmt.Errorf("%q is the queue of a virtual topic, which natstomp manages as a subscription: run 'natstomp subscriptions show %s'", name, channel)
+		err = fmt.Errorf("%q is the queue of a virtual topic, which natstomp manages as a subscription; run: natstomp subscriptions show %s",
+			name, safetext.QuoteArguments(channel))
 	}
 	if err != nil {
 		return route, badRequestError("%v", err)

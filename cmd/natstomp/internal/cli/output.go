@@ -1,23 +1,20 @@
 package cli
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"text/tabwriter"
 	"time"
 	"unicode"
 
-	"golang.org/x/term"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // WriteTimeout limits how long a diagnostic message may block on a full output pipe.
 const WriteTimeout = time.Second
-
-// ClearToEndOfLine is the ANSI escape sequence that erases from the cursor to the end of the line.
-const ClearToEndOfLine = "\x1b[K"
 
 // WriteWithTimeout writes text to w and returns an error if the write takes longer than WriteTimeout. The write then
 // continues in the background. The timeout keeps a full pipe from blocking the start or exit of the process.
@@ -35,14 +32,14 @@ func WriteWithTimeout(w io.Writer, text string) error {
 	}
 }
 
-// IsTerminal reports whether a standard stream is connected to a terminal.
-func IsTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
+// NewJSONEncoder returns an encoder that also escapes control and format characters.
+func NewJSONEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(safetext.JSONWriter{Out: w}) }
 
-// SanitizeForTerminal replaces non-printable characters, so that text from a client cannot send escape sequences to the
-// terminal.
+// QuoteForShell is [safetext.QuoteForShell].
+func QuoteForShell(text string) string { return safetext.QuoteForShell(text) }
+
+// SanitizeForTerminal replaces all non-printable characters in a name or a cell of a table. Unlike [GuardTerminal], it
+// also replaces tabs and line ends, with which a client could forge a row.
 func SanitizeForTerminal(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

@@ -242,7 +242,7 @@ overwrites an existing file.`,
 			if err = errors.Join(err, f.Close()); err != nil {
 				return fmt.Errorf("writing the configuration file: %w", err)
 			}
-			_, err = fmt.Fprintf(p.Stdout, "Wrote %s. To use it, run 'natstomp serve --config %s'.\n", args[0], args[0])
+			_, err = fmt.Fprintf(p.Stdout, "Wrote %s. To use it, run: natstomp serve --config %s\n", args[0], cli.QuoteForShell(args[0]))
 			return err
 		},
 	}

@@ -132,7 +132,7 @@ func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 			api.warnUnresponsiveNodes(page.UnresponsiveNodes)
 			return fmt.Errorf("connection %s not found", args[0])
 		}
-		encoder := json.NewEncoder(api.Stdout)
+		encoder := cli.NewJSONEncoder(api.Stdout)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(page.Connections[0])
 	})

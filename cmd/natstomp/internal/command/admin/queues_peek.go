@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -85,7 +84,7 @@ func (c *Client) findMessages(path string, filter *messageFilter, maxCount int, 
 // showProgress replaces the last line of a terminal with text. It does nothing if stderr is not a terminal.
 func (c *Client) showProgress(text string) {
 	if cli.IsTerminal(c.Stderr) {
-		_ = cli.WriteWithTimeout(c.Stderr, "\r"+text+cli.ClearToEndOfLine) // The command can go on without it.
+		_ = cli.WriteWithTimeout(cli.Unguarded(c.Stderr), "\r"+text+cli.ClearToEndOfLine) // The command can go on without it.
 	}
 }
 
@@ -113,7 +112,7 @@ func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name st
 	filter.addFlags(c)
 	maxCount := c.Flags().Uint32("count", 10, "maximum `number` of messages to show; 0 shows all")
 	return withClient(c, p, func(api *Client, args []string) error {
-		encoder, isFound := json.NewEncoder(api.Stdout), false
+		encoder, isFound := cli.NewJSONEncoder(api.Stdout), false
 		hasMore, err := api.findMessages(apiPath(args[0])+"/messages", &filter, int(*maxCount), func(m *adminapi.Message) error {
 			isFound = true
 			return encoder.Encode(m)
@@ -152,7 +151,7 @@ the whole messages. It fails if no message matches.`,
 		if filter.host = *host; !filter.isSet() {
 			return cli.NewUsageError(c, errors.New("--contains or --selector is required"))
 		}
-		encoder, isFound := json.NewEncoder(api.Stdout), false
+		encoder, isFound := cli.NewJSONEncoder(api.Stdout), false
 		hasMore, err := api.findMessages("/api/v1/messages", &filter, int(*maxCount), func(m *adminapi.Message) error {
 			if isFound = true; api.printJSON {
 				return encoder.Encode(m)

@@ -63,7 +63,7 @@ func (c *Client) printEvents(body io.Reader) error {
 		case line.Error != "":
 			err = errors.New("the watch has ended: " + line.Error)
 		case c.printJSON:
-			err = json.NewEncoder(c.Stdout).Encode(line)
+			err = cli.NewJSONEncoder(c.Stdout).Encode(line)
 		default:
 			_, err = fmt.Fprintf(c.Stdout, "%s  %-13s  %s\n", line.At.Local().Format("15:04:05.000"), line.Kind, describeEvent(&line.QueueEvent))
 		}

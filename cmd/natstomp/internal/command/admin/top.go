@@ -19,6 +19,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // ANSI escape sequences for drawing on a terminal. enterAltScreen also hides the cursor, and leaveAltScreen shows it
@@ -70,7 +71,7 @@ If the output is not a terminal, the command prints the table once and exits.`,
 		if t.sortColumn = cmp.Or(t.sortColumn, topSortColumns[t.tableName][0]); !slices.Contains(topSortColumns[t.tableName], t.sortColumn) {
 			return cli.NewUsageError(c, fmt.Errorf("invalid --sort %q: must be one of %s", t.sortColumn, strings.Join(topSortColumns[t.tableName], ", ")))
 		}
-		if out, ok := p.Stdout.(*os.File); ok && cli.IsTerminal(out) {
+		if out, ok := cli.Unguarded(p.Stdout).(*os.File); ok && cli.IsTerminal(out) {
 			return t.runInteractive(out, max(interval, 100*time.Millisecond))
 		}
 		return t.printSnapshot()
@@ -197,7 +198,7 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 		if runes := []rune(line); len(runes) > columns {
 			line = string(runes[:columns])
 		}
-		b.WriteString(line + cli.ClearToEndOfLine)
+		b.WriteString(safetext.ForTerminal(line) + cli.ClearToEndOfLine)
 	}
 	b.WriteString(clearBelow)
 	_, err = screen.Write(b.Bytes())

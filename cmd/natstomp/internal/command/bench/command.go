@@ -156,12 +156,12 @@ func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
 		select {
 		case <-ctx.Done():
 			// Erase the progress line. The write fails only if the terminal has been closed.
-			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearToEndOfLine)
+			_, _ = fmt.Fprint(cli.Unguarded(p.Stderr), "\r"+cli.ClearToEndOfLine)
 			return
 		case <-ticker.C:
 		}
 		sent, received := b.sentCount.Load(), b.receivedCount.Load()
-		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearToEndOfLine, time.Since(b.startTime).Seconds(), sent-previousSentCount, received-previousReceivedCount)
+		_, _ = fmt.Fprintf(cli.Unguarded(p.Stderr), "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearToEndOfLine, time.Since(b.startTime).Seconds(), sent-previousSentCount, received-previousReceivedCount)
 		previousSentCount, previousReceivedCount = sent, received
 	}
 }

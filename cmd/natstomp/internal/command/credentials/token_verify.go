@@ -36,7 +36,7 @@ signature or the claims. To check them, use "natstomp token verify".` + jwtInput
 		if err != nil {
 			return fmt.Errorf("the token %w", err)
 		}
-		enc := json.NewEncoder(p.Stdout)
+		enc := cli.NewJSONEncoder(p.Stdout)
 		enc.SetIndent("", "  ")
 		return enc.Encode(struct {
 			Verified          bool              `json:"verified"`

@@ -1,11 +1,11 @@
 package message
 
 import (
-	"encoding/json"
 	"io"
 	"slices"
 	"unicode/utf8"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -16,7 +16,7 @@ func printMessage(w io.Writer, format string, f *frame.Frame) error {
 		_, err := w.Write(append(slices.Clip(f.Body), '\n'))
 		return err
 	}
-	return json.NewEncoder(w).Encode(newJSONMessage(f))
+	return cli.NewJSONEncoder(w).Encode(newJSONMessage(f))
 }
 
 // jsonMessage is the JSON form of a message. A body that is not valid UTF-8 goes into BinaryBody, which is encoded as

@@ -42,6 +42,9 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 command prints a notice to standard error when the subscription is ready. It
 runs until you press Ctrl-C. To stop it automatically, set --count or --timeout.
 
+On a terminal, a control character in a body is shown as "?". A pipe or a file
+gets the body unchanged.
+
 The command acknowledges a queue message after printing it. On Linux, if the
 output is a pipe, the command also waits until the receiving program has read
 the message. Unacknowledged messages are requeued when the command exits. With

@@ -117,7 +117,7 @@ func newMigration(p cli.Process, f messagesFlags, args []string) (m *migration, 
 	if err := f.validate(args); err != nil {
 		return nil, nil, err
 	}
-	m = &migration{messagesFlags: f, routesByKey: map[routeKey]*route{}, progress: &progress{out: p.Stderr}}
+	m = &migration{messagesFlags: f, routesByKey: map[routeKey]*route{}, progress: &progress{out: cli.Unguarded(p.Stderr)}}
 	if m.source, err = f.from.Resolve(p); err != nil {
 		return nil, nil, fmt.Errorf("old broker: %w", err)
 	}

@@ -114,14 +114,14 @@ func TestKubeMQProperties(t *testing.T) {
 
 // translateKubeMQRules returns the policy for the rules, and whether the report names none of them.
 func translateKubeMQRules(t *testing.T, rules []kubeMQRule) (*authz.Authorizer, bool) {
-	p, err := newPolicy()
+	authorizer, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	result := &translation{input: &input{kubeMQ: &node{name: "rules.json"}, kubeMQRules: rules}, policy: p}
+	result := &translation{input: &input{kubeMQ: &node{name: "rules.json"}, kubeMQRules: rules}, policy: newPolicy()}
 	result.translateKubeMQ() // Translate would also hash the password of the placeholder user.
-	if err := errors.Join(result.err, p.validator.Load("", result.formatPolicy())); err != nil {
+	if err := errors.Join(result.err, authorizer.Load("", result.formatPolicy())); err != nil {
 		t.Fatalf("%+v: %v", rules, err)
 	}
-	return p.validator, !strings.Contains(string(result.formatReport()), "rules.json")
+	return authorizer, !strings.Contains(string(result.formatReport()), "rules.json")
 }

@@ -40,7 +40,6 @@ type policy struct {
 	attempts  int // the number of calls of addRule
 	// allowRules has each allow rule twice: under its full scope, and under its resource alone.
 	allowRules map[scope]resolve.PatternIndex[rule]
-	validator  *authz.Authorizer
 }
 
 // scope is a key of policy.allowRules.
@@ -48,12 +47,8 @@ type scope struct {
 	subject, resource, action string
 }
 
-func newPolicy() (policy, error) {
-	validator, err := authz.New(authz.Config{})
-	return policy{
-		origins: map[rule]*node{}, bySubject: map[string][]rule{}, allowRules: map[scope]resolve.PatternIndex[rule]{},
-		validator: validator,
-	}, err
+func newPolicy() policy {
+	return policy{origins: map[rule]*node{}, bySubject: map[string][]rule{}, allowRules: map[scope]resolve.PatternIndex[rule]{}}
 }
 
 func (p *policy) add(n *node, r rule) {
@@ -92,7 +87,7 @@ func (t *translation) addRule(n *node, r rule) {
 	case exists || t.err != nil:
 	case p.attempts > maxRules:
 		t.err = fmt.Errorf("the policy would have more than %d rules", maxRules)
-	case p.canExpress(r):
+	case isValidSubject(r.subject) && isPlainChannel(r.channel):
 		p.add(n, r)
 	case r.effect == deny:
 		t.err = errors.New(n.describe() + ": a policy cannot express the limits of this permission")
@@ -101,12 +96,9 @@ func (t *translation) addRule(n *node, r rule) {
 	}
 }
 
-// canExpress reports whether natstomp accepts the rule. Loading a policy is slow, so only a new subject is loaded.
-func (p *policy) canExpress(r rule) bool {
-	if strings.ContainsAny(r.subject, "\r\n") || !isPlainChannel(r.channel) {
-		return false
-	}
-	return p.bySubject[r.subject] != nil || p.validator.Load("", []byte(r.String())) == nil
+func isValidSubject(subject string) bool {
+	_, err := authz.ParseName(authz.QuoteName(strings.TrimPrefix(subject, "role:")))
+	return err == nil
 }
 
 // isPlainChannel reports whether a channel is valid in a rule, and has nothing that would be read as a placeholder.

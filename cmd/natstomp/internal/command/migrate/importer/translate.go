@@ -62,9 +62,7 @@ func Translate(paths []string, dir string) (map[string][]byte, error) {
 		return nil, err
 	}
 	t := &translation{input: in, config: object{}, isListed: map[string]bool{}, users: map[string]auth.Entry{}}
-	if t.policy, err = newPolicy(); err != nil {
-		return nil, err
-	}
+	t.policy = newPolicy()
 	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
 		return nil, err
 	}

@@ -82,6 +82,10 @@ func stringArgs(funcName string, n int, args []any) (values [3]string, err error
 
 // newEngine parses and validates a model. It returns an engine for the model and the model's definition.
 func newEngine(modelText string) (*casbinEngine, *modelDefinition, error) {
+	const maxModelBytes = 64 << 10
+	if len(modelText) > maxModelBytes {
+		return nil, nil, fmt.Errorf("is too long (%d bytes, the limit is %d)", len(modelText), maxModelBytes)
+	}
 	modelText = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(modelText) // Casbin would ignore a lone CR.
 	def, err := parseModel(modelText)
 	if err == nil {

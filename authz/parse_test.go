@@ -133,6 +133,7 @@ func TestModelErrors(t *testing.T) {
 	editDefaultModel := func(old, replacement string) string { return strings.Replace(authz.DefaultModel, old, replacement, 1) }
 	for _, tt := range []struct{ name, model, want string }{
 		{"no model", "# nothing", "missing required sections"},
+		{"too long", authz.DefaultModel + strings.Repeat("#\n", 40_000), "the limit is 65536"},
 		{"not a model", "p, alice, events, a, read, allow", "parse the content error"},
 		{"other request", editDefaultModel("r = sub, res, chan, act", "r = sub, obj, act"), "request_definition: must be"},
 		{"other rule", editDefaultModel("act, eft", "act"), "policy_definition: must be"},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +16,7 @@ import (
 	"github.com/go-ldap/ldap/v3"
 
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // ldapClient checks logins against an LDAP directory. It opens a new connection for each login.
@@ -50,13 +50,9 @@ func (l *ldapClient) tlsConfig() (*tls.Config, error) {
 	if l.cfg.CAFile == "" {
 		return tlsConfig, nil
 	}
-	pemData, err := (&watchedFile{path: l.cfg.CAFile}).read()
-	if err != nil {
+	var err error
+	if tlsConfig.RootCAs, err = textfile.ReadCertPool(l.cfg.CAFile); err != nil {
 		return nil, fmt.Errorf("ca_file: %w", err)
-	}
-	tlsConfig.RootCAs = x509.NewCertPool()
-	if !tlsConfig.RootCAs.AppendCertsFromPEM(pemData) {
-		return nil, fmt.Errorf("ca_file: %s contains no PEM certificates", l.cfg.CAFile)
 	}
 	return tlsConfig, nil
 }

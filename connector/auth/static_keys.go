@@ -3,6 +3,8 @@ package auth
 import (
 	"errors"
 	"fmt"
+
+	"github.com/natstomp/natstomp/connector/textfile"
 )
 
 // reloadFiles reads the HMAC secret and the PEM files. On error the previous keys stay in use.
@@ -21,7 +23,7 @@ func (v *tokenVerifier) reloadFiles() error {
 		var fileKeys []jwtKey
 		if err == nil {
 			algorithm, _ := CutAlgorithm(v.cfg.PublicKeyFiles[i])
-			if fileKeys, err = parsePEM(algorithm, text); err != nil {
+			if fileKeys, err = parsePEM(algorithm, textfile.CleanPEM(text)); err != nil {
 				err = fmt.Errorf("%s: %w", file.path, err)
 			}
 		}

@@ -78,11 +78,16 @@ func ReadSecretLine(r io.Reader) (string, error) {
 	return strings.TrimRight(string(line), "\r\n"), err
 }
 
-// ReadPEM returns the text of a PEM file. A chain that was concatenated from several files can have a byte order mark
-// before each block, and encoding/pem would skip those blocks.
+// ReadPEM returns the text of a PEM file, as [CleanPEM] does.
 func ReadPEM(path string) ([]byte, error) {
 	text, err := Read(path, MaxSize)
-	return bytes.ReplaceAll(text, []byte("\ufeff"), nil), err
+	return CleanPEM(text), err
+}
+
+// CleanPEM removes what would make encoding/pem skip a block: line ends of CR alone, and the byte order marks in a
+// chain that was concatenated from several files.
+func CleanPEM(text []byte) []byte {
+	return []byte(strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(string(text)))
 }
 
 // ReadCertPool returns the certificates in a PEM file, and an error if there are none.

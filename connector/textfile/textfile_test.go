@@ -120,3 +120,11 @@ func TestReadSecretLine(t *testing.T) {
 		t.Errorf("a pipe that stays open: got %q and %v", got, err)
 	}
 }
+
+func TestCleanPEM(t *testing.T) {
+	const block = "-----BEGIN A-----\nAQID\n-----END A-----\n"
+	text := strings.ReplaceAll(block, "\n", "\r") + "\ufeff" + strings.ReplaceAll(block, "\n", "\r\n")
+	if got := string(textfile.CleanPEM([]byte(text))); got != block+block {
+		t.Errorf("got %q, want two plain blocks", got)
+	}
+}

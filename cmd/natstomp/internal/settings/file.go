@@ -131,6 +131,12 @@ func findInvalidCharacter(text string) (line int, reason string) {
 
 // addSyntaxError records a syntax error from the YAML library.
 func (f *fileParser) addSyntaxError(text string, err error) {
+	line, reason, hint := DescribeSyntaxError(text, err)
+	f.addError(line, "", "", reason, hint)
+}
+
+// DescribeSyntaxError returns the line and the cause of an error that the YAML library found in text. hint may be "".
+func DescribeSyntaxError(text string, err error) (line int, reason, hint string) {
 	e, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok {
 		e = &yaml.LoadError{Message: err.Error()}
@@ -141,7 +147,7 @@ func (f *fileParser) addSyntaxError(text string, err error) {
 			line, lineText = number, s
 		}
 	}
-	reason, hint := e.Message, ""
+	reason = e.Message
 	switch characters := []rune(lineText); {
 	case e.Mark.Column > 0 && e.Mark.Column <= len(characters) && characters[e.Mark.Column-1] == '\t':
 		reason, hint = "the line is indented with a tab", "use spaces"
@@ -150,7 +156,7 @@ func (f *fileParser) addSyntaxError(text string, err error) {
 	case strings.Contains(e.ContextMsg, "flow") && e.ContextMark.Line < line:
 		hint = fmt.Sprintf("the bracket on line %d is still open", e.ContextMark.Line)
 	}
-	f.addError(line, "", "", "invalid YAML: "+reason, hint)
+	return line, "invalid YAML: " + reason, hint
 }
 
 // countNode counts a key or a value toward the limits, and reports whether it is within them.

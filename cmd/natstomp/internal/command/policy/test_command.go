@@ -138,7 +138,7 @@ func (t *testRunner) run() error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return fmt.Errorf("%s: %w", t.file, err)
+			return t.describeYAMLError(string(text), err)
 		case f != nil:
 			hasDocument = true
 			if err := t.runDocument(f); err != nil {
@@ -146,6 +146,17 @@ func (t *testRunner) run() error {
 			}
 		}
 	}
+}
+
+func (t *testRunner) describeYAMLError(text string, err error) error {
+	if e, ok := errors.AsType[*yaml.LoadError](err); !ok || e.Stage != yaml.ScannerStage && e.Stage != yaml.ParserStage {
+		return fmt.Errorf("%s: %w", t.file, err)
+	}
+	line, reason, hint := settings.DescribeSyntaxError(text, err)
+	if hint != "" {
+		reason += " (" + hint + ")"
+	}
+	return fmt.Errorf("%s:%d: %s", t.file, line, reason)
 }
 
 func (t *testRunner) runDocument(f *testFile) error {

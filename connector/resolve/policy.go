@@ -17,6 +17,16 @@ import (
 func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]authz.Source {
 	direct, shared := deadLetterSources(q, hosts), map[string][]authz.Source{}
 	channels := slices.Sorted(maps.Keys(direct))
+	var entries PatternIndex[config.QueueSetting]
+	for _, entry := range q.Settings {
+		entries.Add(entry, entry.Queue)
+	}
+	hasTarget := map[string]bool{}
+	for _, channel := range channels {
+		narrowed := *q
+		narrowed.Settings = entries.Candidates(channel, router.LocalName(channel))
+		hasTarget[channel] = QueueSettingFor(&narrowed, channel).DeadLetterQueue != ""
+	}
 	// passesOn reports whether a queue that matches source can pass on the messages of the shared queue other.
 	passesOn := func(source, other string) bool {
 		for fallback := source; router.IsDeadLetterChannel(fallback); {
@@ -24,7 +34,7 @@ func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]
 				return true
 			}
 		}
-		return router.Covers(source, other) && QueueSettingFor(q, other).DeadLetterQueue != ""
+		return hasTarget[other] && router.Covers(source, other)
 	}
 	for channel, routes := range direct {
 		routes, visited := slices.Clone(routes), map[string]bool{channel: true}
@@ -38,7 +48,11 @@ func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]
 			if strings.ContainsAny(name, "*>") && router.Overlap(name, "Consumer.*.*.>") { // It covers virtual topics.
 				routes = append(routes, router.Route{Pattern: router.Events, Channel: host.Channel("VirtualTopic.>")})
 			}
-			for _, other := range channels {
+			others := channels
+			if !strings.ContainsAny(name, "*>") && !router.IsDeadLetterChannel(name) { // It can only be a shared queue itself.
+				others = []string{route.Channel}
+			}
+			for _, other := range others {
 				if router.HostOf(other) == host && !visited[other] && passesOn(route.Channel, other) {
 					routes, visited[other] = append(routes, direct[other]...), true
 				}

@@ -27,8 +27,12 @@ import (
 	"github.com/natstomp/natstomp/connector/textfile"
 )
 
-// maxDepth limits the nesting of XML and JSON.
-const maxDepth = 32
+const (
+	// maxDepth limits the nesting of XML and JSON.
+	maxDepth = 32
+	// maxValues limits the memory for a file that has many short values. A queue has about ten.
+	maxValues = 1_000_000
+)
 
 var errTooDeep = fmt.Errorf("the content is nested more than %d levels deep", maxDepth)
 
@@ -83,6 +87,9 @@ func (in *input) readFile(path string) error {
 	if err != nil {
 		return err
 	}
+	if countValues(content) > maxValues {
+		return fmt.Errorf("the file has more than %d values or lines; translate its virtual hosts separately", maxValues)
+	}
 	file, earlierConf := &node{name: path}, in.fileNamed("*.conf")
 	in.files = append(in.files, file)
 	start := bytes.TrimSpace(content)
@@ -113,6 +120,14 @@ func (in *input) readFile(path string) error {
 		err = in.parseProperties(file, string(content), isUnicode)
 	}
 	return err
+}
+
+// countValues estimates the number of values in a file of any format, by its most frequent separator.
+func countValues(content []byte) (count int) {
+	for _, separator := range []byte(",<=\n") {
+		count = max(count, bytes.Count(content, []byte{separator}))
+	}
+	return count
 }
 
 // fileNamed returns the last file whose base name matches the pattern, or nil.

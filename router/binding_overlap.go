@@ -17,19 +17,12 @@ var ErrSharedBinding = errors.New("clients could bypass the policy")
 // b, which must be one of the router's bindings. storedSubjects are the subjects that b reads from its stream, if the
 // caller knows them.
 func (r *Router) CheckBindingIsExclusive(b Binding, storedSubjects ...string) error {
-	routes := r.BoundRoutes()
-	route := routes[slices.IndexFunc(routes, func(route Route) bool { return *route.Binding == b })]
-	for p := Events; p <= Queries; p++ {
-		routes = append(routes, Route{Pattern: p, Channel: ">", Subject: r.SubjectWildcard(p), Wildcard: true})
-	}
-	for _, host := range r.hosts {
-		channel := host.Channel(exchangeSubjectPrefix + ">")
-		routes = append(routes, Route{Pattern: Events, Channel: channel, Subject: toSubject(channel), Wildcard: true})
-	}
+	routes := r.routesToSubjects()
+	route := routes[slices.IndexFunc(r.bindings, func(other parsedBinding) bool { return *other.Binding == b })]
 	for _, subject := range append([]string{route.Subject}, storedSubjects...) {
 		route.Subject = subject
-		for _, other := range routes {
-			if r.sharesMessages(route, other) {
+		for i := range routes {
+			if other := &routes[i]; r.sharesMessages(&route, other) {
 				return fmt.Errorf("%w, because %s reaches the messages of %s", ErrSharedBinding, other.DottedDestination(), b.Destination)
 			}
 		}
@@ -37,18 +30,32 @@ func (r *Router) CheckBindingIsExclusive(b Binding, storedSubjects ...string) er
 	return nil
 }
 
+// listRoutesToSubjects returns routes that together reach every subject that a client can reach. It starts with the
+// bound routes.
+func (r *Router) listRoutesToSubjects() []Route {
+	routes := r.BoundRoutes()
+	for p := Events; p <= Queries; p++ {
+		routes = append(routes, Route{Pattern: p, Channel: ">", Subject: r.SubjectWildcard(p), Wildcard: true})
+	}
+	for _, host := range r.hosts {
+		channel := host.Channel(exchangeSubjectPrefix + ">")
+		routes = append(routes, Route{Pattern: Events, Channel: channel, Subject: toSubject(channel), Wildcard: true})
+	}
+	return routes
+}
+
 // sharesMessages reports whether other gives a second name to messages of the bound route.
-func (r *Router) sharesMessages(bound, other Route) bool {
+func (r *Router) sharesMessages(bound, other *Route) bool {
 	a, b := bound.Binding, other.Binding
 	switch {
-	case a == b, b != nil && bound.Pattern == other.Pattern && bound.Host() != other.Host():
+	case a == b, b != nil && bound.Pattern == other.Pattern && HostOf(bound.Channel) != HostOf(other.Channel):
 		return false
 	case other.Subject == "":
 		return a.Subject == "" && a.Stream == b.Stream && (a.Consumer == b.Consumer || a.Consumer == "" || b.Consumer == "")
 	case bound.Subject == "":
 		return other.Subject == ">" // Topics without a prefix reach the subjects of any stream.
 	}
-	return Overlap(bound.Subject, other.Subject) && !r.hasSameName(bound, other) && !r.hasSameName(other, bound)
+	return Overlap(bound.Subject, other.Subject) && !r.hasSameName(*bound, *other) && !r.hasSameName(*other, *bound)
 }
 
 // hasSameName reports whether a subscription to wider receives the messages of route under the route's own name.

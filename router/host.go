@@ -3,7 +3,6 @@ package router
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -98,7 +97,7 @@ func (r *Router) HasHosts() bool { return len(r.hosts) > 1 }
 
 // CheckHost returns an error if no client can name channel, because its host is not configured.
 func (r *Router) CheckHost(channel string) error {
-	if h, name := CutHost(channel); !slices.Contains(r.hosts, h) || strings.HasPrefix(name, "@") {
+	if h, name := CutHost(channel); !r.isHost[h] || strings.HasPrefix(name, "@") {
 		return fmt.Errorf("%q starts with @, but not with a virtual host in destinations.hosts", channel)
 	}
 	return nil
@@ -140,16 +139,17 @@ func (r *Router) selectHost(path string) (h Host, rest string, err error) {
 	return Host(token + "."), rest, nil
 }
 
-// parseHosts validates destinations.hosts, and returns the value of Router.hosts.
-func parseHosts(names []string) ([]Host, error) {
+// parseHosts validates destinations.hosts, and returns the values of Router.hosts and Router.isHost.
+func parseHosts(names []string) ([]Host, map[Host]bool, error) {
 	hosts := []Host{""}
+	isHost := map[Host]bool{"": true}
 	var errs []error
 	for i, name := range names {
 		h, problem := HostNamed(name), ""
 		switch {
 		case h == "":
 			problem = "is the default host, which always exists"
-		case slices.Contains(hosts, h):
+		case isHost[h]:
 			problem = "is listed twice"
 		case len(name) > maxHostNameLength:
 			problem = fmt.Sprintf("is longer than %d bytes", maxHostNameLength)
@@ -157,9 +157,10 @@ func parseHosts(names []string) ([]Host, error) {
 			problem = `must not start with "@", start or end with a space, or contain control characters`
 		default:
 			hosts = append(hosts, h)
+			isHost[h] = true
 			continue
 		}
 		errs = append(errs, fmt.Errorf("destinations.hosts[%d]: %q %s", i, name, problem))
 	}
-	return hosts, errors.Join(errs...)
+	return hosts, isHost, errors.Join(errs...)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -144,6 +145,9 @@ type Router struct {
 
 	bindings []parsedBinding
 	hosts    []Host // See Hosts.
+	isHost   map[Host]bool
+	// routesToSubjects caches listRoutesToSubjects, which the check of each binding needs.
+	routesToSubjects func() []Route
 	// hasKeysByFanout tells for each fanout exchange in destinations.exchanges whether one of its bindings has a key.
 	hasKeysByFanout map[string]bool
 
@@ -158,7 +162,7 @@ func New(c config.Destinations) (*Router, error) {
 	if err := validate(c); err != nil {
 		return nil, err
 	}
-	hosts, err := parseHosts(c.Hosts)
+	hosts, isHost, err := parseHosts(c.Hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +171,7 @@ func New(c config.Destinations) (*Router, error) {
 		defaultPattern:      patternBySettingValue[cmp.Or(c.DefaultPattern, "events")],
 		isDefaultPatternSet: c.DefaultPattern != "", configuredPrefixes: configuredPrefixes(c),
 		isBareNameAuto: c.BareNames == "auto", isDefaultAuto: c.DefaultPattern == "auto",
-		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, hasKeysByFanout: map[string]bool{},
+		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, isHost: isHost, hasKeysByFanout: map[string]bool{},
 	}
 	for _, e := range c.Exchanges {
 		if e.Type == "fanout" {
@@ -183,6 +187,7 @@ func New(c config.Destinations) (*Router, error) {
 	if err := r.setBindings(c.Bindings); err != nil {
 		return nil, err
 	}
+	r.routesToSubjects = sync.OnceValue(r.listRoutesToSubjects)
 	return r, nil
 }
 

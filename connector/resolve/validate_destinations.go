@@ -10,25 +10,28 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxRouterEntries limits destinations.hosts and destinations.bindings. The router searches these lists for each
-// destination, and compares all pairs of bindings.
-const maxRouterEntries = 2_000
+// These constants limit destinations.hosts and destinations.bindings. The router compares each binding with all hosts
+// and all other bindings.
+const (
+	maxHosts    = 10_000
+	maxBindings = 5_000
+)
 
-// limitEntries returns the first maxRouterEntries of list, and records an error if there are more.
-func limitEntries[T any](v *validator, path string, list []T, hint string) []T {
-	if len(list) <= maxRouterEntries {
+// limitEntries returns the first limit entries of list, and records an error if there are more.
+func limitEntries[T any](v *validator, path string, list []T, limit int, hint string) []T {
+	if len(list) <= limit {
 		return list
 	}
-	v.addError(path, "", fmt.Sprintf("has %d entries, but the limit is %d", len(list), maxRouterEntries), hint)
-	return list[:maxRouterEntries]
+	v.addError(path, "", fmt.Sprintf("has %d entries, but the limit is %d", len(list), limit), hint)
+	return list[:limit]
 }
 
 // checkDestinations checks the destinations section and sets v.router.
 func (v *validator) checkDestinations(c ValidationInput) {
 	c.Destinations = Destinations(c.Destinations, c.Headers.Dialect)
 	d := c.Destinations
-	d.Hosts = limitEntries(v, "destinations.hosts", d.Hosts, "use the policy to separate the users of one host")
-	d.Bindings = limitEntries(v, "destinations.bindings", d.Bindings, "a destination that ends in a slash binds all names below it")
+	d.Hosts = limitEntries(v, "destinations.hosts", d.Hosts, maxHosts, "use the policy to separate the users of one host")
+	d.Bindings = limitEntries(v, "destinations.bindings", d.Bindings, maxBindings, "a destination that ends in a slash binds all names below it")
 	withoutBindings := d
 	withoutBindings.Bindings = nil
 	r, err := router.New(withoutBindings)

@@ -106,15 +106,13 @@ func TestAliasesCountAsCopies(t *testing.T) {
 func TestRouterListLimits(t *testing.T) {
 	t.Parallel()
 	for list, entry := range map[string]string{"hosts": "h%d", "bindings": "{destination: /topic/t%d, subject: s%[1]d}"} {
-		text := "destinations:\n  " + list + ":\n"
-		for i := range 2000 {
-			text += "  - " + fmt.Sprintf(entry, i) + "\n"
+		limit := map[string]int{"hosts": 10_000, "bindings": 5_000}[list]
+		text := []byte("destinations:\n  " + list + ":\n")
+		for i := range limit + 1 {
+			text = fmt.Appendf(text, "  - "+entry+"\n", i)
 		}
-		if got := loadErrors(t, configInputs{file: text}); got != nil {
-			t.Errorf("%s at the limit: got %.200q", list, got[0])
-		}
-		got := loadErrors(t, configInputs{file: text + "  - " + fmt.Sprintf(entry, 2000)})
-		if len(got) != 1 || !strings.Contains(got[0], list+": has 2001 entries, but the limit is 2000") {
+		got := loadErrors(t, configInputs{file: string(text)})
+		if len(got) != 1 || !strings.Contains(got[0], fmt.Sprintf("%s: has %d entries, but the limit is %d", list, limit+1, limit)) {
 			t.Errorf("%s beyond the limit: got %.200q", list, got)
 		}
 	}

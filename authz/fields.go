@@ -36,12 +36,13 @@ func newFieldSplitter() *fieldSplitter {
 // split returns the fields of a line that is not blank, without their outer spaces and without empty fields at the end.
 // The result is valid until the next call.
 func (s *fieldSplitter) split(line string) ([]string, error) {
-	if strings.Contains(line, `" `) {
-		line = quotedField.ReplaceAllString(line, "$1")
-	}
-	s.line.Reset(line)
 	s.reader.Comma = separatorOf(line)
+	s.line.Reset(line)
 	fields, err := s.reader.Read()
+	if errors.Is(err, csv.ErrQuote) {
+		s.line.Reset(quotedField.ReplaceAllString(line, "$1"))
+		fields, err = s.reader.Read()
+	}
 	if parseErr, ok := errors.AsType[*csv.ParseError](err); ok {
 		return nil, fmt.Errorf("invalid CSV: %w in column %d", parseErr.Err, parseErr.Column)
 	}

@@ -2,10 +2,9 @@ package authz
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -15,9 +14,6 @@ const (
 	identityPlaceholder = "{sub}"
 	claimStart          = "{claim:"
 )
-
-// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
-var identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
 
 // Claims gives access to the claims of a login. It must be safe for concurrent use, and must not change.
 type Claims interface {
@@ -36,7 +32,18 @@ func (m ClaimMap) Values([]string) map[string][]string { return m }
 // token. Percent escapes would not do, because they are spelled differently in destinations and in NATS subjects. The
 // values of claims are encoded in the same way.
 func IdentityToken(identity string) string {
-	return identityEscapes.ReplaceAllStringFunc(identity, func(c string) string { return fmt.Sprintf("~%X", c) })
+	var token strings.Builder
+	token.Grow(len(identity))
+	for i, c := range []byte(identity) {
+		isSpecial := strings.IndexByte("./,?*>#%~", c) >= 0 ||
+			i == 0 && strings.IndexByte("@$_ ", c) >= 0 || i == len(identity)-1 && c == ' '
+		if isSpecial {
+			token.WriteString("~" + strings.ToUpper(strconv.FormatInt(int64(c), 16)))
+		} else {
+			token.WriteByte(c)
+		}
+	}
+	return token.String()
 }
 
 // parsePlaceholders returns channel with each placeholder as one token, and the names of its claims. Such a name can

@@ -88,7 +88,7 @@ type UsersFile struct {
 
 // NewUsersFile returns a UsersFile with the given text from package textfile, which may be empty or invalid.
 func NewUsersFile(text []byte) *UsersFile {
-	f := &UsersFile{newline: "\n"}
+	f := &UsersFile{newline: "\n", lines: make([]string, 0, bytes.Count(text, []byte("\n"))+1)}
 	if bytes.Contains(text, []byte("\r\n")) {
 		f.newline = "\r\n"
 	}

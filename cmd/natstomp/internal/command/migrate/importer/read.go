@@ -31,7 +31,7 @@ const (
 	// maxDepth limits the nesting of XML and JSON.
 	maxDepth = 32
 	// maxValues limits the memory for a file that has many short values. A queue has about ten.
-	maxValues = 1_000_000
+	maxValues = 500_000
 )
 
 var errTooDeep = fmt.Errorf("the content is nested more than %d levels deep", maxDepth)

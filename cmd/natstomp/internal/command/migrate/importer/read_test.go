@@ -50,7 +50,7 @@ func TestBadInput(t *testing.T) {
 		{`<?xml version="1.0" encoding="UTF-7"?><broker/>`, `unsupported charset: "UTF-7"`},
 		{`<beans/>`, "expected one <broker> element, found 0"},
 		{`<configuration><core><name>a</name></core></configuration>`, "Artemis"},
-		{`{"queues":[` + strings.Repeat("1,", 1_000_001) + "1]}", "more than 1000000 values"},
+		{`{"queues":[` + strings.Repeat("1,", 500_001) + "1]}", "more than 500000 values"},
 		{strings.Repeat("<a>", 100), "nested more than 32 levels"},
 		{`{"queues":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "}", "nested more than 32 levels"},
 		{"{\r\"queues\": [\r}", "line 3: invalid JSON"},

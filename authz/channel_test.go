@@ -31,19 +31,19 @@ func TestChannelMatching(t *testing.T) {
 		{"{sub}", "alice", "alice * >", "bob {sub}"},
 	} {
 		allowSession := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.ruleChannel+", read, allow"), "alice")
-		// This model allows whatever is not denied. Unlike the built-in one, it accepts a deny rule for a lone *.
-		a, err := authz.New(authz.Config{Model: modelVariants["open"](authz.DefaultModel)})
-		if err != nil {
-			t.Fatal(err)
+		// A lone * is invalid in a deny rule, so that case has only the allow rule.
+		hasDenyRule := tt.ruleChannel != "*"
+		denyPolicy := "p, alice, events, >, read, allow\n"
+		if hasDenyRule {
+			denyPolicy += "p, alice, events, " + tt.ruleChannel + ", read, deny"
 		}
-		mustLoad(t, a, "p, alice, events, "+tt.ruleChannel+", read, deny")
-		denySession := newSession(t, a, "alice")
+		denySession := newSession(t, newAuthorizer(t, denyPolicy), "alice")
 		checkChannels := func(channels string, wantCovers func(string) bool, wantOverlap bool) {
 			for channel := range strings.FieldsSeq(channels) {
 				if got, want := allowSession.Allowed(authz.Read, "events", channel), wantCovers(channel); got != want {
 					t.Errorf("allow %s: %s: got %t, want %t", tt.ruleChannel, channel, got, want)
 				}
-				if got := denySession.Allowed(authz.Read, "events", channel); got != !wantOverlap {
+				if got := denySession.Allowed(authz.Read, "events", channel); hasDenyRule && got != !wantOverlap {
 					t.Errorf("deny %s: %s: got %t, want %t", tt.ruleChannel, channel, got, !wantOverlap)
 				}
 			}

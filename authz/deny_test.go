@@ -91,3 +91,22 @@ func TestPolicyWithoutEffects(t *testing.T) {
 		t.Errorf("with a model that allows by default: got %v", err)
 	}
 }
+
+// TestUnusedRole checks the assignments of roles that no rule names.
+func TestUnusedRole(t *testing.T) {
+	const rules = "p, role:temps, queues, pay, *, deny\np, Agency Staff, queues, pay, *, deny\n"
+	a := newAuthorizer(t, rules)
+	for _, role := range []string{"temps (until May)", "Temps", "temps until May", "temps/May"} {
+		if got := fmt.Sprint(a.Load("p.csv", []byte(rules+"g, bob, role:"+role))); !strings.Contains(got, `deny rules of "role:temps" would not apply`) {
+			t.Errorf("%s: got %s", role, got)
+		}
+	}
+	for lines, wantWarnings := range map[string]int{
+		"temps": 0, "Agency Staff": 0, "temps (EU)\ng, role:temps (EU), role:temps": 0, "temps-eu": 1, "temp": 1,
+	} {
+		mustLoad(t, a, rules+"g, bob, role:"+lines)
+		if got := a.Status().Warnings; len(got) != wantWarnings {
+			t.Errorf("%s: got the warnings %v, want %d", lines, got, wantWarnings)
+		}
+	}
+}

@@ -84,7 +84,8 @@ func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err
 	case !isChannel(r.channel):
 		return "the channel is not valid"
 	case result.Rule != nil && r.subjects.isDeniedByAlias(result.Rule):
-		return fmt.Sprintf("line %d denies the request, because for deny rules a name also stands for the role of that name", result.Rule.Line)
+		return fmt.Sprintf("line %d denies the request, because a deny rule also applies to a role without its prefix, "+
+			"and to other Unicode forms of a name", result.Rule.Line)
 	case result.Rule != nil:
 		return fmt.Sprintf("line %d %s the request", result.Rule.Line, map[string]string{effectAllow: "allows", effectDeny: "denies"}[result.Rule.Effect])
 	case result.Allowed:

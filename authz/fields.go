@@ -13,8 +13,8 @@ var (
 	quotedField = regexp.MustCompile(`((?:"[^"]*")+) *`)
 	// headerRow matches the names of the columns in their order, and Excel's line that names the separator. Neither can
 	// be a rule or a role assignment.
-	headerRow = regexp.MustCompile(`(?i)^(sep=|[\w ]*,(v0|sub|user|identity|member|who)[^,]*,(v1|res)[^,]*,` +
-		`(v2|chan|dest|obj|name)[^,]*,(v3|act|perm)[^,]*(,(v4|eft|eff)[^,]*)?(,v5)?)$`)
+	headerRow = regexp.MustCompile(`(?i)^(sep=|[\w ]*,(v0|sub|user|identity|member|role|who)[^,]*,(v1|res)[^,]*,` +
+		`(v2|chan|dest|obj|name)[^,]*,(v3|act|perm)[^,]*(,(v4|eft|eff)[^,]*)?(,[\pL ]*|,v5)?)$`)
 )
 
 // fieldSplitter splits the lines of a policy. It reads each line by itself, so that an unclosed quote cannot swallow

@@ -153,7 +153,7 @@ func damage(r *rand.Rand, field string) string {
 	prefix := strings.TrimSuffix(field, name)
 	quotes := pickFrom(r, "“”", "„“", "‘’", "''", `""`, "``")
 	return pickFrom(r,
-		field+pickFrom(r, " # until May", " #May", "\t# May", " // May", " ; May", ";"),
+		field+pickFrom(r, " # until May", " #May", "\t# May", " // May", " ; May", ";", "#until May", "//May", ","),
 		insert(pickFrom(r, "\u200b", "\u200d", "\u2060", "\ufeff", "\u00ad", "\u200e", "\u00a0", "\u034f", "\u2028", "\u3000", "\x00")),
 		quotes[:len(quotes)/2]+field+quotes[len(quotes)/2:],
 		prefix+quotes[:len(quotes)/2]+name+quotes[len(quotes)/2:],

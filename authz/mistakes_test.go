@@ -9,8 +9,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestLoneWildcard checks that only the built-in model refuses a lone * in a deny rule, and warns of it in an allow
-// rule.
+// TestLoneWildcard checks that each model refuses a lone * in a deny rule, and warns of it in an allow rule.
 func TestLoneWildcard(t *testing.T) {
 	for name, edit := range modelVariants {
 		a, err := authz.New(authz.Config{Model: "# A copy.\n" + edit(authz.DefaultModel)})
@@ -23,7 +22,7 @@ func TestLoneWildcard(t *testing.T) {
 			"eve, *, >, *": "", "eve, *, a.*, *": "", "eve, *, *.*, *": "", "eve, *, *.>, *": "",
 			"eve, *, dlq.*, *": "", "eve, *, @*.a, *": "", "eve, *, @shop.a.*, *": "", "eve, *, {sub}, *": "",
 		} {
-			isMistake, advice := name == "default" && replacement != "", "; write "+replacement+" "
+			isMistake, advice := replacement != "", "; write "+replacement+" "
 			err := a.Load("p.csv", []byte("p, "+fields+", deny"))
 			if (err != nil) != isMistake || isMistake && !strings.Contains(err.Error(), advice) {
 				t.Errorf("%s model, deny %s: got %v", name, fields, err)

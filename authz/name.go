@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -35,7 +36,7 @@ func ParseName(text string) (string, error) {
 		return "", errors.New("is empty")
 	case len(name) > maxIdentityLength:
 		return "", fmt.Errorf("is too long (%d bytes, the limit is %d)", len(name), maxIdentityLength)
-	case isPlain(name):
+	case isPlain(name) && name[0] != '-':
 		return name, nil
 	case !utf8.ValidString(name):
 		return "", errors.New("is not valid UTF-8")
@@ -52,7 +53,11 @@ func ParseName(text string) (string, error) {
 	case err != nil:
 	case strings.Contains(words, " role:"), strings.Contains(words, " role :"):
 		err = errors.New("has a misplaced role:; write this prefix only in a policy, once and without spaces")
-	case name[0] == '^', hasInOrder(name, "[", "-", "]"), hasInOrder(name, "(", "|", ")"):
+	case HasComment(" " + name):
+		err = ErrComment
+	case isNameList(name):
+		err = errors.New("contains a comma; separate all values of a line in the same way, and write one name in each")
+	case isNamePattern(name):
 		err = errors.New("is a pattern, but names match exactly; give the users a role, and name that")
 	}
 	return name, adviseLiteral(err)
@@ -141,18 +146,20 @@ func checkLookalikes(text string) error {
 	for i, r := range text {
 		switch {
 		case r < utf8.RuneSelf && previous < utf8.RuneSelf:
-		case unicode.Is(unicode.Latin, previous) && unicode.Is(unicode.Cyrillic, r),
-			unicode.Is(unicode.Cyrillic, previous) && unicode.Is(unicode.Latin, r):
-			return errors.New("mixes Latin and Cyrillic letters; type it again")
+		case unicode.Is(unicode.Latin, previous) && unicode.In(r, unicode.Cyrillic, unicode.Greek),
+			unicode.In(previous, unicode.Cyrillic, unicode.Greek) && unicode.Is(unicode.Latin, r):
+			return errors.New("mixes Latin letters with Cyrillic or Greek ones; type it again")
 		case r < utf8.RuneSelf:
 		case r == brailleBlank, unicode.In(r, unicode.Cf, unicode.Z, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector):
 			return fmt.Errorf("contains the invisible character %U; remove it", r)
-		case r < firstCJK && unicode.Is(unicode.Quotation_Mark, r), r == '´':
+		case (r < firstCJK || i == 0) && unicode.Is(unicode.Quotation_Mark, r), strings.ContainsRune("´ʼ′″", r):
 			return fmt.Errorf("contains the typographic quote %c; remove it, or use a straight one", r)
 		case r < firstCJK && unicode.Is(unicode.Pd, r), r == minusSign:
 			return fmt.Errorf("contains the typographic dash %U; write - instead", r)
-		case !isEastAsianText:
-			if plain := norm.NFKC.PropertiesString(text[i:]).Decomposition(); len(plain) > 0 && plain[len(plain)-1] < utf8.RuneSelf {
+		default:
+			plain := norm.NFKC.PropertiesString(text[i:]).Decomposition()
+			isASCII := len(plain) > 0 && plain[len(plain)-1] < utf8.RuneSelf
+			if isASCII && (!isEastAsianText || bytes.ContainsAny(plain, "*>.,;#@{}")) {
 				return fmt.Errorf("contains %U, which is another Unicode form of %q; write that instead", r, plain)
 			}
 		}
@@ -165,13 +172,29 @@ func isEastAsian(r rune) bool {
 	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul)
 }
 
-// HasComment reports whether a comment starts inside text. A # that is part of a name, as in "C# team" or
-// "ann#EXT#@example.com", starts none.
+// HasComment reports whether a comment starts inside text. The # in names such as "C# team", "Team#1",
+// "ann#EXT#@example.com" and "irc.#general" starts none, and neither does the // of a URL.
 func HasComment(text string) bool {
-	before, _, hasMark := strings.Cut(text, "# ")
-	lastWord := before[strings.LastIndexAny(before, " :.-_")+1:]
-	return hasMark && len(lastWord) > 1 ||
-		strings.Contains(text, " #") || strings.Contains(text, " //") || strings.Contains(text, " -- ")
+	if strings.Contains(text, " #") || strings.Contains(text, " --") || strings.Count(text, "//") > strings.Count(text, "://") {
+		return true
+	}
+	before, after, _ := strings.Cut(text, "#")
+	lastWord := before[strings.LastIndexAny(before, " ./")+1:]
+	isPartOfName := lastWord == "" || strings.EqualFold(lastWord, "C") || strings.EqualFold(lastWord, "F") ||
+		strings.Trim(after, "0123456789") == "" || strings.Contains(after, "@") && !strings.Contains(after, " ")
+	return !isPartOfName
+}
+
+// isNamePattern reports whether name is probably a regular expression. "$" and "|" alone are no sign of that, because
+// the names of Windows machines and of Auth0's users have them.
+func isNamePattern(name string) bool {
+	hasClass := strings.ContainsAny(strings.TrimSuffix(name, "[bot]"), "[]") && !strings.Contains(name, " ")
+	return name[0] == '^' || hasClass || hasInOrder(name, "(", "|", ")") || strings.Contains(name, ".+") || hasInOrder(name, `\`, "+") && !strings.Contains(name, "=")
+}
+
+// isNameList reports whether name has a comma that belongs neither to a distinguished name nor to one like "Doe, John".
+func isNameList(name string) bool {
+	return name[0] == ',' || strings.HasSuffix(name, ",") || strings.Count(name, ",") > strings.Count(name, ", ") && !strings.Contains(name, "=")
 }
 
 func hasPrefixFold(text, prefix string) bool {

@@ -21,6 +21,9 @@ func TestNameMistakes(t *testing.T) {
 		"bob  lee": "stray space", "bob;eve": "semicolon", "bob–lee": "typographic dash",
 		"jo\u0308rg": "composed Unicode form", "\u212bke": "composed Unicode form", "ﬁnance": `form of "fi"`, "ｂob": `form of "b"`,
 		"b\u043eb": "Cyrillic", "^bob$": "pattern", "user[0-9]": "pattern", "(bob|eve)": "pattern", "{user}": "{",
+		"bob#until May": "comment", "bob#contractor": "comment", "team-a# until May": "comment", "bob --until": "comment",
+		"oʼneil": "quote", "″bob″": "quote", "「田中」": "quote", "b\u03bfb": "Greek", "支払.＞": `form of ">"`, "支払．eu": `form of "."`,
+		"user[12]": "pattern", "bob.+": "pattern", `b\w+`: "pattern",
 		"x literal(bob)": "around only a part",
 	} {
 		field := `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
@@ -40,7 +43,10 @@ func TestNameMistakes(t *testing.T) {
 			t.Errorf("%q: got denied by the rules for its literal form", name)
 		}
 	}
-	for _, subject := range []string{"role: temps", "role :temps", "role：temps", "role:role:temps", "role:a role:b", "role:*", "bob*"} {
+	for _, subject := range []string{
+		"role: temps", "role :temps", "role：temps", "role:role:temps", "role:a role:b", "role:*", "bob*",
+		`"role:a,b"`, `"bob,"`, "bob//May", "role:#May",
+	} {
 		if err := a.Load("p.csv", []byte("p, "+subject+", queues, pay, *, deny")); !strings.HasPrefix(fmt.Sprint(err), "p.csv:1: subject") {
 			t.Errorf("%q: got %v, want an error", subject, err)
 		}
@@ -52,7 +58,8 @@ func TestOrdinaryNames(t *testing.T) {
 	for _, name := range []string{
 		"ann@example.com", "auth0|123", `CORP\ulrich`, "HOST$", "ann_example.com#EXT#@shop.onmicrosoft.com", "C# team", "Domain Admins",
 		`CN=Doe\, John,OU=hr`, "o'neil", "jörg", "Иван", "IT-отдел", "営業部（東京）", "น้ำ", "dependabot[bot]", "Sales (EU)", "/shop/staff",
-		"spiffe://example.com/shop", "arn:aws:iam::1:role/shop", "urn:shop:role:admin",
+		"spiffe://example.com/shop", "arn:aws:iam::1:role/shop", "urn:shop:role:admin", "Team#1", "live.com#ann@example.com",
+		"Doe, John", "[EU] Sales", "ann+x@example.com",
 	} {
 		if got, err := authz.ParseName(name); got != name || err != nil {
 			t.Errorf("%q: got %q and %v", name, got, err)
@@ -63,6 +70,11 @@ func TestOrdinaryNames(t *testing.T) {
 			t.Errorf("%q: got %q", channel, got)
 		}
 		newAuthorizer(t, "p, *, *, "+channel+", *, deny")
+	}
+	for _, destination := range []string{"/exchange/logs/#.error", "/topic/a.#.b", "/topic/a/#", "queue://a"} {
+		if got, err := authz.ParseText(destination); got != destination || err != nil {
+			t.Errorf("%q: got %q and %v", destination, got, err)
+		}
 	}
 	newAuthorizer(t, `p, *, *, "{""cmd"":[""get""]%2C""role"":""user""}", *, deny`)
 }
@@ -78,7 +90,8 @@ func TestForeignPatterns(t *testing.T) {
 		"pay.:id":  "write pay.* (", "pay.{id}.x": "write pay.*.x, or use {sub}", "pay.+.x": "write pay.*.x (", `pay\.[^.]+`: "write pay.* (",
 		`^pay\..*$`: "write pay.> (", "^pay.*": "write pay.> (", "pay.+": "write pay.> (", "^.*$": "write > (",
 		`pay\d+`: generalAdvice, "pay[": generalAdvice, "pay[^1]": generalAdvice, "[a-z][a-z]": generalAdvice, "pay-{id}": generalAdvice,
-		"pay{2}": generalAdvice, "(?i)pay": generalAdvice,
+		"pay/:id": "write pay.* (", "/pay/*": "write pay.> (", "pay/**": "write pay.> (", "pay.{sub": "pattern", "pay.sub}": "pattern",
+		"/topic/pay/*": "contains a slash", "pay.[!a]": generalAdvice, "pay{2}": generalAdvice, "(?i)pay": generalAdvice,
 	} {
 		for _, effect := range []string{"allow", "deny"} {
 			if got := fmt.Sprint(a.Load("p.csv", []byte("p, bob, queues, "+pattern+", *, "+effect))); !strings.Contains(got, want) {

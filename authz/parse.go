@@ -27,9 +27,8 @@ const (
 
 // parsedPolicy collects the rules, role bindings and errors of a policy during parsing.
 type parsedPolicy struct {
-	modelHasRoles  bool
-	isDefaultModel bool
-	splitter       *fieldSplitter
+	modelHasRoles bool
+	splitter      *fieldSplitter
 
 	rules      []Rule
 	bindings   []roleBinding
@@ -44,7 +43,7 @@ type parsedPolicy struct {
 
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
 func parsePolicy(text string, model *modelDefinition, engine *casbinEngine) *parsedPolicy {
-	p := &parsedPolicy{modelHasRoles: len(model.roleDefinitions) > 0, isDefaultModel: model.isDefault(), splitter: newFieldSplitter()}
+	p := &parsedPolicy{modelHasRoles: len(model.roleDefinitions) > 0, splitter: newFieldSplitter()}
 	p.rules = make([]Rule, 0, min(strings.Count(text, "\n")+1, maxEntries))
 	p.parseLines(text)
 	if len(p.rules) == 0 && len(p.errors) > 0 {
@@ -54,8 +53,11 @@ func parsePolicy(text string, model *modelDefinition, engine *casbinEngine) *par
 		}
 	}
 	p.checkMissingEffects(model)
-	if !p.isDefaultModel {
+	if !model.isDefault() {
 		p.checkDenyRules(engine)
+	}
+	if model.hasDefaultMatcher() && len(p.errors) == 0 { // Another matcher may name a role itself.
+		p.checkUnusedRoles()
 	}
 	p.checkRoleCycles()
 	slices.SortStableFunc(p.errors, func(a, b LineError) int { return a.Line - b.Line })
@@ -123,8 +125,11 @@ func (p *parsedPolicy) parseLine(lineNumber int, line string) error {
 		return p.parseRule(lineNumber, fields)
 	case lineType == "g":
 		return p.parseRoleBinding(lineNumber, fields)
+	case len(fields) == 1 && strings.Contains(lineType, ","):
+		return errors.New("the whole line is one field; remove the quotes around it, or give each field its own cell")
 	}
-	return fmt.Errorf("unknown line type %s; use p for a rule, g for a role assignment, or # for a title or a comment", quoteValue(fields[0]))
+	return fmt.Errorf("unknown line type %s; use p for a rule, g for a role assignment, or # for a title, a comment "+
+		"or a header row other than type, subject, resource, channel, action, effect", quoteValue(fields[0]))
 }
 
 // parseRule parses a policy line that starts with "p", which defines a rule.
@@ -158,9 +163,7 @@ func (p *parsedPolicy) parseRule(lineNumber int, fields []string) error {
 			p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(fields[5]))
 		}
 	}
-	if p.isDefaultModel {
-		p.checkLoneWildcard(r)
-	}
+	p.checkLoneWildcard(r)
 	if len(p.errors) == errorCountBefore {
 		p.rules = append(p.rules, r)
 	}
@@ -171,41 +174,6 @@ func (p *parsedPolicy) parseRule(lineNumber int, fields []string) error {
 func hasCommentFrom(fields []string, index int) bool {
 	isComment := func(field string) bool { return !isPlain(field) && HasComment(" "+field) }
 	return slices.ContainsFunc(fields[min(index, len(fields)):], isComment)
-}
-
-// checkMissingEffects reports the rules without an effect, unless they are certainly allow rules.
-func (p *parsedPolicy) checkMissingEffects(model *modelDefinition) {
-	reason := fmt.Sprintf("line %d has an effect", p.lineWithEffect)
-	if p.lineWithEffect == 0 {
-		if removeSpaces(model.policyEffect) != openEffect {
-			return
-		}
-		reason = "the model allows everything that no rule denies"
-	}
-	for _, line := range p.linesWithoutEffect {
-		p.addError(line, "a rule must have 6 fields, because %s; add allow or deny", reason)
-	}
-}
-
-// checkDenyRules reports the deny rules that a custom model would ignore. It tries the first rule of each shape.
-func (p *parsedPolicy) checkDenyRules(engine *casbinEngine) {
-	type shape struct {
-		resource, action     string
-		isForAll, isForARole bool
-	}
-	isIgnored := map[shape]bool{}
-	for _, r := range p.rules {
-		if r.Effect != effectDeny {
-			continue
-		}
-		s := shape{r.Resource, r.Action, r.Subject == anyValueWildcard, strings.HasPrefix(r.Subject, rolePrefix)}
-		if _, isKnown := isIgnored[s]; !isKnown {
-			isIgnored[s] = engine.ignoresDenyRule(r)
-		}
-		if isIgnored[s] {
-			p.addError(r.Line, "the model would ignore this deny rule; use the policy_effect and the matcher of the built-in model")
-		}
-	}
 }
 
 // checkLoneWildcard reports a channel that is only "*". Authors expect it to match everything, as it does in the other

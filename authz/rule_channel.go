@@ -38,6 +38,13 @@ func checkChannelTyping(channel string) error {
 	if strings.Contains(channel, `{"`) { // NestJS's subjects are JSON.
 		return nil
 	}
+	// The functions keyMatch to keyMatch5 are made for paths. checkPattern has better advice for a destination.
+	if first, _, _ := strings.Cut(strings.TrimPrefix(channel, "/"), "/"); strings.Contains(channel, "/") && resourceHints[first] == "" {
+		if start, isPrefix := strings.CutSuffix(strings.TrimRight(channel, "*"), "/"); isPrefix && strings.HasSuffix(channel, "*") {
+			channel = start + `\..*`
+		}
+		channel = strings.ReplaceAll(strings.TrimPrefix(channel, "/"), "/", ".")
+	}
 	for token := range strings.SplitSeq(channel, ".") {
 		if isForeignPattern(token) {
 			return adviseLiteral(fmt.Errorf("is a pattern of another system; %s", translatePattern(channel)))
@@ -54,7 +61,7 @@ func isForeignPattern(token string) bool {
 	if token == "" || hasPlaceholder(token) {
 		return false // checkPattern reports a placeholder inside a token.
 	}
-	return strings.ContainsAny(token, `^[|\`) || hasInOrder(token, "{", "}") || token[0] == ':' || token[0] == '(' ||
+	return strings.ContainsAny(token, `^[|\{}`) || token[0] == ':' || token[0] == '(' ||
 		len(token) > 1 && strings.HasSuffix(token, "$") || strings.HasSuffix(token, "+") && !strings.HasSuffix(token, "++")
 }
 
@@ -70,7 +77,7 @@ func translatePattern(pattern string) string {
 		}
 	}
 	var channels []string
-	if len(pattern) <= maxChannelLength {
+	if len(pattern) <= maxChannelLength && !strings.Contains(pattern, "[!") { // That negates a class in a glob.
 		if re, err := syntax.Parse(strings.Join(tokens, "."), syntax.Perl); err == nil {
 			channels = expandRegexp(re)
 		}
@@ -84,7 +91,7 @@ func translatePattern(pattern string) string {
 	switch {
 	case len(channels) == 0, slices.ContainsFunc(channels, isInvalid):
 		return "write one rule for each name, or use * for one token and > for the remaining tokens"
-	case strings.Contains(pattern, "{") && len(channels) == 1:
+	case strings.ContainsAny(pattern, "{}") && len(channels) == 1:
 		return "write " + channels[0] + ", or use {sub} or {claim:NAME} for a value of the login"
 	case len(channels) == 1:
 		return "write " + channels[0]

@@ -17,8 +17,6 @@ import (
 // check.
 const maxBcryptCost = 15
 
-var errUserSyntax = errors.New("expected name:bcrypt-hash or name:bcrypt-hash:role,role")
-
 // user is one line of the users file.
 type user struct {
 	hash  []byte
@@ -66,33 +64,31 @@ func parseUsers(fileName string, content []byte) (map[string]user, error) {
 func parseUser(line string) (string, user, error) {
 	parts := strings.SplitN(line, ":", 3)
 	if len(parts) < 2 {
-		return "", user{}, errUserSyntax
+		return "", user{}, errors.New("expected name:bcrypt-hash or name:bcrypt-hash:role,role")
 	}
 	name, err := authz.ParseName(strings.TrimSpace(parts[0]))
 	if err = cmp.Or(err, CheckName(name)); err != nil {
 		return "", user{}, fmt.Errorf("the name %w", err)
 	}
-	if authz.HasComment(parts[1]) {
+	u := user{hash: []byte(strings.TrimSpace(parts[1]))}
+	if hash, rest, _ := strings.Cut(string(u.hash), " "); checkHash([]byte(hash)) == nil && authz.HasComment(" "+rest) {
 		return "", user{}, fmt.Errorf("the line %w", authz.ErrComment)
 	}
-	u := user{hash: []byte(strings.TrimSpace(parts[1]))}
 	if err := checkHash(u.hash); err != nil || len(parts) == 2 {
 		return name, u, err
 	}
-	if u.roles, err = ParseRoles(strings.Split(parts[2], ",")); err == nil && strings.Contains(parts[2], ":") {
-		err = errUserSyntax
+	if strings.Contains(parts[2], ":") && !authz.HasComment(parts[2]) {
+		return "", user{}, errors.New("the roles contain a colon; write them without the prefix role:, and one user on each line")
 	}
+	u.roles, err = ParseRoles(strings.Split(parts[2], ","))
 	return name, u, err
 }
 
 // ParseRoles returns the roles that a user has typed, without their outer spaces. It skips empty items.
 func ParseRoles(items []string) (roles []string, err error) {
 	for _, item := range items {
-		switch item = strings.TrimSpace(item); {
-		case item == "":
+		if item = strings.TrimSpace(item); item == "" {
 			continue
-		case item == "#" || strings.HasPrefix(item, "# "):
-			return nil, fmt.Errorf("the list of roles %w", authz.ErrComment)
 		}
 		role, err := authz.ParseName(item)
 		if err != nil {

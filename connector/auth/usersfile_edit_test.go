@@ -28,7 +28,7 @@ func TestUsersFileEdits(t *testing.T) {
 
 // TestUsersFileAsTyped checks that spaces and line ends do not change the entries, and that an unusual name survives.
 func TestUsersFileAsTyped(t *testing.T) {
-	hash := bcryptHash(t, "x")
+	hash := bcryptHash(t, "x")[:56] + "a//b" // A hash can look like a comment.
 	want := []auth.Entry{{Name: "ann", Hash: hash, Roles: []string{"staff", "C# team"}}, {Name: "o’neil", Hash: hash, Roles: []string{"a #1"}}}
 	for _, text := range []string{
 		want[0].String() + "\n" + want[1].String(),

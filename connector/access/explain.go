@@ -46,14 +46,14 @@ func ParseClaims(items []string) (authz.ClaimMap, error) {
 	claims := authz.ClaimMap{}
 	for _, item := range items {
 		name, value, hasValue := strings.Cut(item, "=")
-		switch {
-		case name == "" || !hasValue:
+		if name == "" || !hasValue {
 			return nil, fmt.Errorf("invalid claim %q: must be NAME=VALUE", item)
-		case value == "":
-			claims[name] = nil
-		default:
-			claims[name] = append(claims[name], value)
 		}
+		values := []string{value}
+		if value == "" || auth.IsScopeClaim(name) {
+			values = strings.Fields(value)
+		}
+		claims[name] = append(claims[name], values...)
 	}
 	return claims, nil
 }

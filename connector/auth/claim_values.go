@@ -35,7 +35,7 @@ func (t tokenClaims) Values(names []string) map[string][]string {
 	valuesByName := make(map[string][]string)
 	for _, name := range names {
 		value, err := c.lookup(name)
-		if list, isString := value.(string); isString && (isScopeClaim(name) || name == t.splitClaim) {
+		if list, isString := value.(string); isString && (IsScopeClaim(name) || name == t.splitClaim) {
 			valuesByName[name] = strings.Fields(list)
 		} else if values, isUsable := textsOf(value); isUsable && err == nil {
 			valuesByName[name] = values
@@ -55,7 +55,10 @@ func textsOf(value any) (texts []string, ok bool) {
 		case string:
 			texts = append(texts, v)
 		case json.Number:
-			texts = append(texts, v.String())
+			if strings.ContainsAny(v.String(), "eE") {
+				return nil, false // Its digits are not those that a client would write.
+			}
+			texts = append(texts, strings.TrimSuffix(v.String(), ".0")) // Some issuers write each number as a float.
 		default:
 			return nil, false
 		}
@@ -63,5 +66,5 @@ func textsOf(value any) (texts []string, ok bool) {
 	return texts, true
 }
 
-// isScopeClaim reports whether a string in the named claim is a list with spaces between its items (RFC 8693, 4.2).
-func isScopeClaim(name string) bool { return name == "scope" || name == "scp" }
+// IsScopeClaim reports whether a string in the named claim is a list with spaces between its items (RFC 8693, 4.2).
+func IsScopeClaim(name string) bool { return name == "scope" || name == "scp" }

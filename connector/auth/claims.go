@@ -104,7 +104,7 @@ func (c claims) roles(cfg config.JWT) ([]string, error) {
 	case string:
 		switch {
 		case v == "":
-		case isScopeClaim(cfg.RolesClaim) || cfg.SpacesInRoles == "split":
+		case IsScopeClaim(cfg.RolesClaim) || cfg.SpacesInRoles == "split":
 			roles = strings.FieldsFunc(v, func(r rune) bool { return r == ' ' })
 		case cfg.SpacesInRoles == "keep" || !strings.Contains(v, " "):
 			roles = []string{v}

@@ -20,7 +20,7 @@ func TestPermissionsFollowClaims(t *testing.T) {
 		c := s.loginWithToken(transport, tokenFor([]any{"a.1", json.Number(longID)}))
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/orders.a~2E1")
 		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/orders."+longID)
-		c.SendWithReceipt("SEND", "destination", "/$auth/refresh", "body", tokenFor([]any{"a.1", longID, 18}))
+		c.SendWithReceipt("SEND", "destination", "/$auth/refresh", "body", tokenFor([]any{"a.1", longID, json.Number("18.0")}))
 		c.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/orders.18")
 		c.SendCommand("SEND", "destination", "/$auth/refresh", "body", tokenFor([]any{"a.1", longID}), "receipt", "asked")
 		c.ExpectDenied("read", "/topic/orders.18")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
@@ -15,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/access"
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/textfile"
 	"github.com/natstomp/natstomp/router"
 )
@@ -88,10 +90,10 @@ type testFile struct {
 }
 
 type testCase struct {
-	Name             string                 `yaml:"name"`
-	Identity         stringWithLine         `yaml:"identity"`
-	Roles            []stringWithLine       `yaml:"roles"`
-	Claims           map[string]claimValues `yaml:"claims"`
+	Name             string               `yaml:"name"`
+	Identity         stringWithLine       `yaml:"identity"`
+	Roles            []stringWithLine     `yaml:"roles"`
+	Claims           map[string]yaml.Node `yaml:"claims"`
 	Allow            []stringWithLine
 	Deny             []stringWithLine
 	WantLoginRefused bool `yaml:"refused"`
@@ -109,16 +111,26 @@ func (t *stringWithLine) UnmarshalYAML(node *yaml.Node) error {
 	return node.Decode(&t.text)
 }
 
-// claimValues is a YAML value or a list of values.
-type claimValues []string
-
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (v *claimValues) UnmarshalYAML(node *yaml.Node) error {
-	if node.Kind == yaml.ScalarNode {
-		*v = claimValues{node.Value}
-		return nil
+// claimValues returns the values of a claim in a test, as they are written. As for a JWT, it returns false unless the
+// claim is a string, a number or a list of those.
+func claimValues(name string, node *yaml.Node) (values []string, isUsable bool) {
+	items := []*yaml.Node{node}
+	switch {
+	case node.Kind == yaml.AliasNode:
+		return claimValues(name, node.Alias)
+	case node.Kind == yaml.SequenceNode:
+		items = node.Content
+	case node.ShortTag() == "!!str" && auth.IsScopeClaim(name):
+		return strings.Fields(node.Value), true
 	}
-	return node.Decode((*[]string)(v))
+	for _, item := range items {
+		item = cmp.Or(item.Alias, item)
+		if item.Kind != yaml.ScalarNode || item.ShortTag() == "!!null" || item.ShortTag() == "!!bool" {
+			return nil, false
+		}
+		values = append(values, item.Value)
+	}
+	return values, true
 }
 
 // run runs each YAML document of the file.
@@ -250,8 +262,13 @@ func (t *testRunner) parseLogin(test *testCase) (login access.Request, err error
 		}
 		login.Roles = append(login.Roles, role)
 	}
-	for name, values := range test.Claims {
-		login.Claims[name] = values
+	for name, node := range test.Claims {
+		if node.Kind == yaml.MappingNode {
+			return login, fmt.Errorf("%s:%d: name a nested claim as the policy does, such as %s.orders", t.file, node.Line, name)
+		}
+		if values, isUsable := claimValues(name, &node); isUsable {
+			login.Claims[name] = values
+		}
 	}
 	return login, nil
 }

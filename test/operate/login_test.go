@@ -61,7 +61,7 @@ func TestClientIDIsShown(t *testing.T) {
 	}
 	n.waitForOutput("connections ls", ` ann +Billing-2 `, ` ann +\?\[2J\?\?x{58}\.\.\. `)
 	n.waitForOutput("queues show a", ` ann +Billing-2 `)
-	n.waitForOutput("connections ls --output json", `"connect_client_id": ?"\?\[2J\?.x{504}"`)
+	n.waitForOutput("connections ls --output json", `"connect_client_id": ?"\?\[2J\?\\u202ex{504}"`)
 	ids, _ := n.listConnections("--search", "billing")
 	if len(ids) != 1 {
 		t.Fatalf("got the connections %v, want one", ids)

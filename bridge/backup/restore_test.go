@@ -425,9 +425,11 @@ func TestNodeRefusesClientsDuringRestore(t *testing.T) {
 		if err := n.Publish(t.Context(), "/queue/orders", nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.js.Conn().Request("_natstomp.nodes.ask.restore", []byte(`{"RestoreID":"x"}`), poll.Timeout); err != nil {
-			t.Fatal(err)
-		}
+		// A client that connects while the node is still closing the earlier ones is closed with them, without an ERROR.
+		poll.True(t, "the node has closed its clients", func() bool {
+			response, err := n.js.Conn().Request("_natstomp.nodes.ask.restore", []byte(`{"RestoreID":"x"}`), poll.Timeout)
+			return err == nil && strings.Contains(string(response.Data), `"HasNoClients":true`)
+		})
 		const reason = "a backup is being restored"
 		c := n.Dial(rig.DialOptions{})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "host", "h")

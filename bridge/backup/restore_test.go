@@ -425,7 +425,7 @@ func TestNodeRefusesClientsDuringRestore(t *testing.T) {
 		if err := n.Publish(t.Context(), "/queue/orders", nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		// A client that connects while the node is still closing the earlier ones is closed with them, without an ERROR.
+		// A client that connects while the node still closes the earlier ones is closed with them, without an ERROR.
 		poll.True(t, "the node has closed its clients", func() bool {
 			response, err := n.js.Conn().Request("_natstomp.nodes.ask.restore", []byte(`{"RestoreID":"x"}`), poll.Timeout)
 			return err == nil && strings.Contains(string(response.Data), `"HasNoClients":true`)

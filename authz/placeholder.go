@@ -70,6 +70,12 @@ func parsePlaceholders(channel string) (pattern string, claimNames []string) {
 
 func claimPlaceholder(name string) string { return claimStart + IdentityToken(name) + "}" }
 
+// HasPlaceholder reports whether a policy would read a part of channel as a placeholder, in any spelling.
+func HasPlaceholder(channel string) bool {
+	pattern, _ := parsePlaceholders(channel)
+	return hasPlaceholder(pattern)
+}
+
 func hasPlaceholder(pattern string) bool {
 	return strings.Contains(pattern, identityPlaceholder) || strings.Contains(pattern, claimStart)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -124,4 +125,16 @@ func translateKubeMQRules(t *testing.T, rules []kubeMQRule) (*authz.Authorizer, 
 		t.Fatalf("%+v: %v", rules, err)
 	}
 	return authorizer, !strings.Contains(string(result.formatReport()), "rules.json")
+}
+
+// TestPlaceholderInNameGrantsNothing checks that a real name is never written as a placeholder, which would match the
+// channels of other names.
+func TestPlaceholderInNameGrantsNothing(t *testing.T) {
+	for _, name := range []string{"{sub}", "{SUB}", "{claim:a}", "{Claim:a}"} {
+		channel := strconv.Quote("^" + regexp.QuoteMeta(name) + "$")
+		files, err := translate(t, "input", `[{"ClientID": ".*", "Queues": true, "Read": true, "Channel": `+channel+"}]")
+		if policy := files[PolicyFile]; err != nil || strings.Contains(policy, "allow") {
+			t.Errorf("%s: got %q and %v, want no allow rule", name, policy, err)
+		}
+	}
 }

@@ -103,8 +103,7 @@ func isValidSubject(subject string) bool {
 
 // isPlainChannel reports whether a channel is valid in a rule, and has nothing that would be read as a placeholder.
 func isPlainChannel(channel string) bool {
-	return !strings.Contains(channel, "{sub}") && !strings.Contains(channel, "{claim:") &&
-		authz.CheckChannel(authz.Read, channel) == nil
+	return !authz.HasPlaceholder(channel) && authz.CheckChannel(authz.Read, channel) == nil
 }
 
 // restrict denies a channel that the allow rule r reaches in natstomp but not on the old broker.

@@ -3,6 +3,7 @@ package authz
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"unicode"
 )
 
@@ -44,35 +45,58 @@ func (p *parsedPolicy) checkDenyRules(engine *casbinEngine) {
 }
 
 // checkUnusedRoles reports each assignment of a role that no other line names, which has no effect. It is an error if
-// the role is one with a deny rule, apart from capital letters or a remark after its name.
+// a deny rule applies to the role, apart from capital letters or a remark after its name.
 func (p *parsedPolicy) checkUnusedRoles() {
 	if len(p.bindings) == 0 {
 		return
 	}
 	isNamed := map[string]bool{}
-	deniedRoles := map[string]string{} // by their names in lowercase
 	for _, r := range p.rules {
-		name := strings.TrimPrefix(r.Subject, rolePrefix)
-		isNamed[name] = isNamed[name] || name != r.Subject || r.Effect == effectDeny
-		if r.Effect == effectDeny && name != r.Subject {
-			deniedRoles[strings.ToLower(name)] = r.Subject
+		if name, isRole := strings.CutPrefix(r.Subject, rolePrefix); isRole || r.Effect == effectDeny {
+			isNamed[name] = true
 		}
 	}
 	for _, b := range p.bindings {
 		isNamed[strings.TrimPrefix(b.member, rolePrefix)] = true
 	}
+	findDeniedRoles := sync.OnceValue(p.findDeniedRoles) // Most policies have no unused role.
 	for _, b := range p.bindings {
 		name := strings.TrimPrefix(b.role, rolePrefix)
 		if isNamed[name] {
 			continue
 		}
 		reason := fmt.Sprintf("role %s has no rules", quoteValue(b.role))
-		if meant := findRoleAtStart(strings.ToLower(name), deniedRoles); meant != "" {
+		if meant := findRoleAtStart(strings.ToLower(name), findDeniedRoles()); meant != "" {
 			p.addError(b.line, "%s, so the deny rules of %s would not apply; write that role, or remove the line", reason, quoteValue(meant))
 		} else {
 			p.warnings = append(p.warnings, LineError{b.line, reason})
 		}
 	}
+}
+
+// findDeniedRoles returns the roles to which a deny rule applies, directly or by inheritance, by their names in
+// lowercase. As in a decision, a deny rule for a name without the prefix counts too.
+func (p *parsedPolicy) findDeniedRoles() map[string]string {
+	membersByRole := map[string][]string{}
+	for _, b := range p.bindings {
+		if member, isRole := strings.CutPrefix(b.member, rolePrefix); isRole {
+			membersByRole[b.role] = append(membersByRole[b.role], member)
+		}
+	}
+	var names []string
+	for _, r := range p.rules {
+		if r.Effect == effectDeny {
+			names = append(names, strings.TrimPrefix(r.Subject, rolePrefix))
+		}
+	}
+	rolesByName := map[string]string{}
+	for i := 0; i < len(names); i++ { // The loop appends the members of each role once.
+		role := rolePrefix + names[i]
+		rolesByName[strings.ToLower(names[i])] = role
+		names = append(names, membersByRole[role]...)
+		delete(membersByRole, role)
+	}
+	return rolesByName
 }
 
 // findRoleAtStart returns the role whose name is text, or is followed in text by a space or another mark, or else "".

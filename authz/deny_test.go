@@ -101,6 +101,11 @@ func TestUnusedRole(t *testing.T) {
 			t.Errorf("%s: got %s", role, got)
 		}
 	}
+	for _, lines := range []string{"g, role:agency, role:temps\ng, bob, role:Agency", "g, bob, role:Agency Staff (May)"} {
+		if got := fmt.Sprint(a.Load("p.csv", []byte(rules+lines))); !strings.Contains(got, "would not apply") {
+			t.Errorf("%q: got %s", lines, got)
+		}
+	}
 	for lines, wantWarnings := range map[string]int{
 		"temps": 0, "Agency Staff": 0, "temps (EU)\ng, role:temps (EU), role:temps": 0, "temps-eu": 1, "temp": 1,
 	} {

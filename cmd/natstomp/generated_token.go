@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/natstomp/natstomp/bridge/dataformat"
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // needsGeneratedToken reports whether the admin listener must require credentials, but has none configured.
@@ -60,7 +60,7 @@ func setGeneratedToken(config *connector.Config, isTerminal bool, log *slog.Logg
 	case err != nil:
 		return tokenBanner{description: "not stored, and printed only to a terminal (to create one, run natstomp admin-token)"}
 	}
-	return tokenBanner{description: "to show it, run natstomp admin-token --show-generated --nats-embedded-store-dir " + cli.QuoteForShell(storeDir)}
+	return tokenBanner{description: "to show it, run natstomp admin-token --show-generated --nats-embedded-store-dir " + safetext.QuoteForShell(storeDir)}
 }
 
 // obtainToken returns the node's generated token and describes it. An error means that the token is not in storeDir.

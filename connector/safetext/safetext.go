@@ -5,6 +5,7 @@
 package safetext
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"regexp"
@@ -29,6 +30,9 @@ func ForTerminal(text string) string {
 // JSONWriter escapes the control and format characters that encoding/json and log/slog leave in strings. The decoded
 // values stay the same. Each write must consist of whole characters of encoded JSON, and causes one write to Out.
 type JSONWriter struct{ Out io.Writer }
+
+// NewJSONEncoder returns an encoder that writes through a [JSONWriter].
+func NewJSONEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(JSONWriter{Out: w}) }
 
 // Write implements io.Writer.
 func (w JSONWriter) Write(encoded []byte) (int, error) {

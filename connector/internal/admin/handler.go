@@ -109,15 +109,12 @@ func setResponseHeaders(w http.ResponseWriter, contentType string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 }
 
-// newEncoder returns an encoder that also escapes control and format characters.
-func newEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(safetext.JSONWriter{Out: w}) }
-
 // writeJSON writes a response with v as its body.
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	setResponseHeaders(w, "application/json")
 	w.WriteHeader(status)
 	// A write error means that the client has disconnected, so the error is ignored.
-	_ = newEncoder(w).Encode(v)
+	_ = safetext.NewJSONEncoder(w).Encode(v)
 }
 
 // writeText writes a response with a plain-text body.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 const (
@@ -54,7 +55,7 @@ func handlePeek(wildcard string, peek func(context.Context, string, MessageQuery
 // response, and keeps it alive through proxies.
 func handleWatch(s Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, encoder := http.NewResponseController(w), newEncoder(w)
+		c, encoder := http.NewResponseController(w), safetext.NewJSONEncoder(w)
 		var lastEmptyLineAt time.Time
 		err := s.WatchQueue(r.Context(), r.PathValue("name"), parseMessageFilter(r.URL.Query()), func(events []adminapi.QueueEvent) (err error) {
 			// The error is ignored, because the host application's HTTP server may not support write deadlines.

@@ -100,7 +100,7 @@ func handleTail(s Server) http.Handler {
 		setResponseHeaders(w, "application/x-ndjson")
 		if err := writeTailResponse(w, r, t, lines); err != nil {
 			// A write error means that the client has disconnected, so the error is ignored.
-			_ = newEncoder(w).Encode(map[string]string{"error": err.Error()})
+			_ = safetext.NewJSONEncoder(w).Encode(map[string]string{"error": err.Error()})
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -9,8 +8,6 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
-
-	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // WriteTimeout limits how long a diagnostic message may block on a full output pipe.
@@ -31,12 +28,6 @@ func WriteWithTimeout(w io.Writer, text string) error {
 		return errors.New("write timed out")
 	}
 }
-
-// NewJSONEncoder returns an encoder that also escapes control and format characters.
-func NewJSONEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(safetext.JSONWriter{Out: w}) }
-
-// QuoteForShell is [safetext.QuoteForShell].
-func QuoteForShell(text string) string { return safetext.QuoteForShell(text) }
 
 // SanitizeForTerminal replaces all non-printable characters in a name or a cell of a table. Unlike [GuardTerminal], it
 // also replaces tabs and line ends, with which a client could forge a row.

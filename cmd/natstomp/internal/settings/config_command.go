@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // NewConfigCommand returns the config command and its subcommands.
@@ -242,7 +243,7 @@ overwrites an existing file.`,
 			if err = errors.Join(err, f.Close()); err != nil {
 				return fmt.Errorf("writing the configuration file: %w", err)
 			}
-			_, err = fmt.Fprintf(p.Stdout, "Wrote %s. To use it, run: natstomp serve --config %s\n", args[0], cli.QuoteForShell(args[0]))
+			_, err = fmt.Fprintf(p.Stdout, "Wrote %s. To use it, run: natstomp serve --config %s\n", args[0], safetext.QuoteForShell(args[0]))
 			return err
 		},
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // NewConnectionsCommand returns the connections command and its subcommands.
@@ -132,7 +133,7 @@ func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 			api.warnUnresponsiveNodes(page.UnresponsiveNodes)
 			return fmt.Errorf("connection %s not found", args[0])
 		}
-		encoder := cli.NewJSONEncoder(api.Stdout)
+		encoder := safetext.NewJSONEncoder(api.Stdout)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(page.Connections[0])
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // messageFilter holds the flags --selector and --contains, and --host of a search of all queues.
@@ -112,7 +113,7 @@ func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name st
 	filter.addFlags(c)
 	maxCount := c.Flags().Uint32("count", 10, "maximum `number` of messages to show; 0 shows all")
 	return withClient(c, p, func(api *Client, args []string) error {
-		encoder, isFound := cli.NewJSONEncoder(api.Stdout), false
+		encoder, isFound := safetext.NewJSONEncoder(api.Stdout), false
 		hasMore, err := api.findMessages(apiPath(args[0])+"/messages", &filter, int(*maxCount), func(m *adminapi.Message) error {
 			isFound = true
 			return encoder.Encode(m)
@@ -151,7 +152,7 @@ the whole messages. It fails if no message matches.`,
 		if filter.host = *host; !filter.isSet() {
 			return cli.NewUsageError(c, errors.New("--contains or --selector is required"))
 		}
-		encoder, isFound := cli.NewJSONEncoder(api.Stdout), false
+		encoder, isFound := safetext.NewJSONEncoder(api.Stdout), false
 		hasMore, err := api.findMessages("/api/v1/messages", &filter, int(*maxCount), func(m *adminapi.Message) error {
 			if isFound = true; api.printJSON {
 				return encoder.Encode(m)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 func newQueuesWatchCommand(p cli.Process) *cobra.Command {
@@ -63,7 +64,7 @@ func (c *Client) printEvents(body io.Reader) error {
 		case line.Error != "":
 			err = errors.New("the watch has ended: " + line.Error)
 		case c.printJSON:
-			err = cli.NewJSONEncoder(c.Stdout).Encode(line)
+			err = safetext.NewJSONEncoder(c.Stdout).Encode(line)
 		default:
 			_, err = fmt.Fprintf(c.Stdout, "%s  %-13s  %s\n", line.At.Local().Format("15:04:05.000"), line.Kind, describeEvent(&line.QueueEvent))
 		}

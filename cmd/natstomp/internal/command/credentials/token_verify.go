@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 func newTokenInspectCommand(p cli.Process) *cobra.Command {
@@ -36,7 +37,7 @@ signature or the claims. To check them, use "natstomp token verify".` + jwtInput
 		if err != nil {
 			return fmt.Errorf("the token %w", err)
 		}
-		enc := cli.NewJSONEncoder(p.Stdout)
+		enc := safetext.NewJSONEncoder(p.Stdout)
 		enc.SetIndent("", "  ")
 		return enc.Encode(struct {
 			Verified          bool              `json:"verified"`

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 // printMessage prints a message in the given format: "raw" is the body followed by a newline, and "json" is one object
@@ -16,7 +16,7 @@ func printMessage(w io.Writer, format string, f *frame.Frame) error {
 		_, err := w.Write(append(slices.Clip(f.Body), '\n'))
 		return err
 	}
-	return cli.NewJSONEncoder(w).Encode(newJSONMessage(f))
+	return safetext.NewJSONEncoder(w).Encode(newJSONMessage(f))
 }
 
 // jsonMessage is the JSON form of a message. A body that is not valid UTF-8 goes into BinaryBody, which is encoded as

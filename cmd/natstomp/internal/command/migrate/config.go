@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate/importer"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/safetext"
 )
 
 func newConfigCommand(p cli.Process) *cobra.Command {
@@ -54,7 +55,7 @@ the JSON array of access rules, which may be in base64.`,
 		}
 		_, err = fmt.Fprintf(p.Stdout, "%sThis report is also in %s. To start the broker:\n    natstomp serve --config %s\n",
 			files[importer.ReportFile], filepath.Join(*out, importer.ReportFile),
-			cli.QuoteForShell(filepath.Join(*out, importer.ConfigFile)))
+			safetext.QuoteForShell(filepath.Join(*out, importer.ConfigFile)))
 		return err
 	}
 	return c

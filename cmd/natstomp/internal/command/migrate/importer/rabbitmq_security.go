@@ -200,7 +200,8 @@ func (t *translation) grantExchanges(p *permission, action string, hasDefaultTop
 	if hasDefaultTopics && e.matches(topic.name) {
 		for _, key := range t.allowedKeys(p, topic, action) {
 			r := rule{p.user, topics, topic.prefix + key, action, allow}
-			if t.addRule(p.node, r); t.policy.origins[r] != nil && router.Overlap(r.channel, allExchanges) {
+			t.addRule(p.node, r)
+			if t.policy.origins[r] != nil && router.Overlap(r.channel, allExchanges) {
 				wideRule = &r
 			}
 		}

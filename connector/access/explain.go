@@ -176,7 +176,10 @@ func (v *evaluation) explain(resource, channel string) authz.Explanation {
 		explain = v.permissions.ExplainBriefly
 	}
 	decision := explain(v.Action, resource, channel)
-	if name := v.permissions.EncodedChannel(v.Action, resource, channel); name != "" && !decision.Allowed {
+	if decision.Allowed {
+		return decision
+	}
+	if name := v.permissions.EncodedChannel(v.Action, resource, channel); name != "" {
 		v.notef("the client may use the encoded name %s", name)
 	}
 	return decision

@@ -91,6 +91,9 @@ func checkFile(name, source string) error {
 	if call := directFileRead.FindString(source); call != "" && !canReadFilesDirectly(name) {
 		errs = append(errs, fmt.Errorf("%s...) bypasses connector/textfile, which reads the text files of users", call))
 	}
+	if call := fieldReflection.FindString(source); call != "" && isProductFile(name) && isWithin(name, "bridge") && !isWithin(name, fieldsPackage) {
+		errs = append(errs, fmt.Errorf("%s...) bypasses %s, which reflects on nats-server", call, fieldsPackage))
+	}
 	for _, group := range file.Comments {
 		if strings.HasPrefix(group.Text(), "Output:") {
 			continue // The expected output of an example cannot be wrapped.
@@ -107,11 +110,18 @@ func checkFile(name, source string) error {
 	return errors.Join(errs...)
 }
 
+// fieldReflection matches the calls with which reflection on a value begins. Only bridge can import nats-server.
+var fieldReflection = regexp.MustCompile(`\breflect\.(ValueOf|TypeOf|NewAt)\(`)
+
+func isProductFile(name string) bool {
+	return !strings.HasSuffix(name, "_test.go") && isProduct(path.Dir(name))
+}
+
 var directFileRead = regexp.MustCompile(`\b(os\.ReadFile|tls\.LoadX509KeyPair)\(`)
 
 // canReadFilesDirectly reports whether the named file is outside the product, or reads what natstomp has stored.
 func canReadFilesDirectly(name string) bool {
-	return strings.HasSuffix(name, "_test.go") || !isProduct(path.Dir(name)) ||
+	return !isProductFile(name) ||
 		matchesAny([]string{"bridge/internal/...", "bridge/dataformat/...", "bridge/limits_record.go", "bridge/broker/watermarks.go"}, name)
 }
 
@@ -122,6 +132,9 @@ func checkImport(name, importPath string) error {
 		return errors.New("cgo is not allowed")
 	}
 	pkg := path.Dir(name)
+	if importPath == "unsafe" && isProductFile(name) && !matchesAny(unsafeImporters, name) {
+		return errors.New("unsafeImporters does not let this file import unsafe")
+	}
 	firstPathElement, _, _ := strings.Cut(importPath, "/")
 	if !strings.Contains(firstPathElement, ".") {
 		return nil // A path without a domain name belongs to the standard library, which is always allowed.
@@ -129,7 +142,7 @@ func checkImport(name, importPath string) error {
 	if pkg == "test/natsserver" && !isWithin(importPath, "github.com/nats-io") {
 		return fmt.Errorf("the tests in %s are bug reports for nats-server, and cannot import %s", pkg, importPath)
 	}
-	if strings.HasSuffix(name, "_test.go") || !isProduct(pkg) {
+	if !isProductFile(name) {
 		return nil
 	}
 	if localPackage, ok := strings.CutPrefix(importPath, module+"/"); ok {
@@ -197,6 +210,9 @@ func TestImportRules(t *testing.T) {
 		{"bridge/a.go", "github.com/nats-io/nats-server/v2/server", false},
 		{"bridge/broker/a.go", "github.com/nats-io/nats-server/v2/server", true},
 		{"bridge/broker/a.go", "C", false},
+		{"bridge/broker/a.go", "unsafe", false},
+		{"cmd/natstomp/a.go", "unsafe", false},
+		{fieldsPackage + "/a.go", "unsafe", true},
 		{sessionPackage + "/a.go", "github.com/nats-io/nats.go", false},
 		{"connector/a.go", "github.com/prometheus/client_golang/prometheus", true},
 		{"connector/a.go", "go.opentelemetry.io/otel/sdk/trace", false},
@@ -208,6 +224,14 @@ func TestImportRules(t *testing.T) {
 	} {
 		if err := checkImport(tt.file, tt.imported); (err == nil) != tt.allowed {
 			t.Errorf("%s imports %s: got %v, want allowed = %v", tt.file, tt.imported, err, tt.allowed)
+		}
+	}
+}
+
+func TestOnlyOnePackageReflectsOnServer(t *testing.T) {
+	for name, isAllowed := range map[string]bool{"bridge/broker/a.go": false, "bridge/a.go": false, fieldsPackage + "/a.go": true} {
+		if err := checkFile(name, "package a\nvar v = reflect.ValueOf(srv)"); (err == nil) != isAllowed {
+			t.Errorf("%s: got %v, want allowed = %v", name, err, isAllowed)
 		}
 	}
 }

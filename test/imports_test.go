@@ -28,7 +28,7 @@ var layers = [][]string{
 // path applies. Add a library here when you introduce it.
 var importersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go":                 {"bridge/..."},
-	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "bridge/dataformat"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "bridge/dataformat", fieldsPackage},
 	"github.com/nats-io/nkeys":                   {"bridge/broker"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
@@ -58,3 +58,9 @@ var importersByLibrary = map[string][]string{
 	"golang.org/x/term":                          {"cmd/natstomp/..."},
 	"golang.org/x/text":                          {"authz", "cmd/natstomp/internal/command/migrate/importer", "connector/textfile"},
 }
+
+// fieldsPackage is the only package that may touch the private fields and variables of nats-server.
+const fieldsPackage = "bridge/internal/natsfields"
+
+// unsafeImporters lists the product code that may import unsafe, without which no private field can be read.
+var unsafeImporters = []string{fieldsPackage + "/...", "bridge/internal/fsync/aio_linux.go"}

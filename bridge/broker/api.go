@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // APIResponse holds the field that all responses of the JetStream API have. Response types for CallAPI embed it.
@@ -135,7 +137,7 @@ func (b *Broker) ListSubjects(ctx context.Context, stream, filter string) (*jets
 // AllSubjects returns the number of messages on each subject of a stream, however many subjects there are.
 func (b *Broker) AllSubjects(ctx context.Context, stream string) (map[string]uint64, error) {
 	if b.CanReadStore() { // The API would sort all subjects again for each page.
-		if store := findStreamStore(b.srv, stream); store != nil {
+		if store := natsfields.StreamStore(b.srv, stream); store != nil {
 			return store.SubjectsTotals(">"), nil
 		}
 	}

@@ -3,14 +3,19 @@ package broker
 import (
 	"cmp"
 	"context"
-	"log/slog"
+	"maps"
 	"math"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // nats-server stores each stream and each Raft log in block files of 4 or 8 MiB, and loads a whole block to append,
@@ -57,7 +62,7 @@ func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	if b.hasVerifiedServer() {
-		wg.Go(func() { sizer.run(ctx, b.srv, b.log) })
+		wg.Go(func() { sizer.run(ctx, b.srv) })
 	}
 	return func() { cancel(); wg.Wait() }
 }
@@ -76,19 +81,18 @@ func (z *blockSizer) blockSize(contentBytes int64) uint64 {
 }
 
 // run manages the block sizes of the queues and Raft logs of srv until ctx is done.
-func (z *blockSizer) run(ctx context.Context, srv *server.Server, log *slog.Logger) {
-	defer warnAboutFields(log)
+func (z *blockSizer) run(ctx context.Context, srv *server.Server) {
 	var (
-		known      map[any]bool
+		known      map[natsfields.Store]bool
 		knownCount int
 		scannedAt  time.Time
 	)
 	for {
-		if count := countStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
-			current := make(map[any]bool, count)
+		if count := natsfields.CountStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
+			current := make(map[natsfields.Store]bool, count)
 			for _, store := range listFileStores(srv) {
 				if current[store] = true; !known[store] {
-					z.manage(newFileStore(store))
+					z.manage(store)
 				}
 			}
 			known, knownCount, scannedAt = current, count, time.Now()
@@ -105,28 +109,32 @@ func (z *blockSizer) run(ctx context.Context, srv *server.Server, log *slog.Logg
 	}
 }
 
+// listFileStores returns the stores of the queues and Raft logs that are on disk. The other streams are few, and rely
+// on atomic batches, which a power cut can split between two blocks.
+func listFileStores(srv *server.Server) []natsfields.Store {
+	stores := slices.Collect(maps.Values(natsfields.RaftLogs(srv)))
+	for name, store := range natsfields.StreamStores(srv.GlobalAccount()) {
+		if strings.HasPrefix(name, fsync.QueueStreamPrefix) {
+			stores = append(stores, store)
+		}
+	}
+	return stores
+}
+
 // manage makes a store adjust its block size whenever it has stored a message. The size never exceeds the one that
 // nats-server has chosen. A store that is stopped or deleted reports that it is empty, which releases its share.
-func (z *blockSizer) manage(store fileStore) {
-	store.mu.Lock()
-	defer store.mu.Unlock()
+func (z *blockSizer) manage(store natsfields.Store) {
 	var (
 		usage    storeUsage
 		lastSize atomic.Uint64
 	)
-	maxSize, notifyServer := store.config.BlockSize, *store.onUpdate
-	store.config.BlockSize = min(z.recordChange(&usage, int64(store.state.Bytes)), maxSize)
-	*store.onUpdate = func(messageDelta, byteDelta int64, seq uint64, subject string) {
-		// The store reports a new message after it has released its lock.
+	maxSize := store.BlockSize()
+	contentBytes := store.Watch(func(messageDelta, byteDelta int64, _ uint64, _ string) {
 		if size := z.recordChange(&usage, byteDelta); messageDelta > 0 && lastSize.Swap(size) != size {
-			store.mu.Lock()
-			store.config.BlockSize = min(lastSize.Load(), maxSize)
-			store.mu.Unlock()
+			store.SetBlockSize(min(size, maxSize))
 		}
-		if notifyServer != nil {
-			notifyServer(messageDelta, byteDelta, seq, subject)
-		}
-	}
+	})
+	store.SetBlockSize(min(z.recordChange(&usage, contentBytes), maxSize))
 }
 
 // storeUsage is the part of a blockSizer's totals that belongs to one store.

@@ -1,12 +1,9 @@
 package broker
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -83,7 +80,7 @@ func (s blockTestServer) fill(name string, wantBlockCount int) {
 	}
 }
 
-// TestBlockSizeFollowsBacklogs pins the fields of nats-server that file_stores.go uses, and their effect.
+// TestBlockSizeFollowsBacklogs pins the fields of nats-server that block_size.go uses, and their effect.
 func TestBlockSizeFollowsBacklogs(t *testing.T) {
 	t.Parallel()
 	s := startBlockTestServer(t)
@@ -94,7 +91,7 @@ func TestBlockSizeFollowsBacklogs(t *testing.T) {
 	s.fill("Q_0", 1)
 	sizer := blockSizer{budget: 2 << 20}
 	for _, store := range listFileStores(s.Server) {
-		sizer.manage(newFileStore(store))
+		sizer.manage(store)
 	}
 	s.fill("Q_1", 1)
 	s.fill("Q_2", 2)
@@ -139,18 +136,4 @@ func TestBlockSizeOfNewQueues(t *testing.T) {
 		bubble.Settle()
 		s.fill("Q_new", 2)
 	})
-}
-
-func TestBlockSizeWarnsAboutFields(t *testing.T) {
-	t.Parallel()
-	for want, store := range map[string]any{"has no field fcfg": &struct{ mu sync.RWMutex }{}, "not *sync.RWMutex": &struct{ mu sync.Mutex }{}} {
-		var log bytes.Buffer
-		func() {
-			defer warnAboutFields(slog.New(slog.NewTextHandler(&log, nil)))
-			newFileStore(store)
-		}()
-		if !strings.Contains(log.String(), want) {
-			t.Errorf("got %q, want a warning with %q", &log, want)
-		}
-	}
 }

@@ -29,7 +29,7 @@ const (
 	clusterCheckInterval = 100 * time.Millisecond
 	// MaxElectionDuration is the longest time that JetStream needs for one attempt to replace a failed leader. The
 	// followers wait for a random time of 4 to 9 s, and then vote. After a tie, they start again. The natstomp program
-	// has shorter timers (see HasFastElections), with which this is only an upper bound.
+	// has shorter timers (see ShortenElections), with which this is only an upper bound.
 	MaxElectionDuration = 9100 * time.Millisecond
 	// maxRefusedVoteDelay is added to an election if the first candidate lacks recent messages. The other follower then
 	// refuses its vote, and becomes a candidate within this time.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // A missing file leaves a gap before or between the block files of a replica, and so do consumed messages. A node asks
@@ -49,14 +51,13 @@ func (b *Broker) startGapChecks() error {
 }
 
 func (b *Broker) handleGapRequests(m *nats.Msg) {
-	defer warnAboutFields(b.log)
 	var requests map[string]gapRequest
 	_ = json.Unmarshal(m.Data, &requests) // An invalid request gets an empty response.
-	nodes := listRaftNodes(b.srv)
+	nodes := natsfields.RaftNodes(b.srv)
 	responses := make(map[string]gapResponse)
 	for group, request := range requests {
 		isChecked := b.cluster.hold.isChecked(group)
-		if store := findStreamStore(b.srv, request.Stream); store != nil && nodes[group] != nil {
+		if store := natsfields.StreamStore(b.srv, request.Stream); store != nil && nodes[group] != nil {
 			responses[group] = describeReplica(store, nodes[group], request.Gaps, isChecked)
 		}
 	}
@@ -137,7 +138,7 @@ func (b *Broker) checkGaps(checkByGroup map[string]*gapCheck) {
 
 // inspectHeldReplica returns nil if the server has not loaded the stream yet.
 func (b *Broker) inspectHeldReplica(stream string, node server.RaftNode) *heldReplica {
-	store := findStreamStore(b.srv, stream)
+	store := natsfields.StreamStore(b.srv, stream)
 	if store == nil {
 		return nil
 	}
@@ -173,7 +174,7 @@ func (b *Broker) requestGaps(peer string, requests map[string]gapRequest) (respo
 // applyVerdict releases a replica, or shares the logs without which the other replicas cannot lead.
 func (b *Broker) applyVerdict(check *gapCheck, node server.RaftNode, r *heldReplica, shares *sync.WaitGroup) {
 	hold := &b.cluster.hold
-	streamMu, muByConsumer := listGroupLocks(b.srv, r.Stream)
+	streamMu, muByConsumer := natsfields.GroupLocks(b.srv, r.Stream)
 	for consumer := range muByConsumer {
 		if hasOtherLeader(consumer) {
 			delete(muByConsumer, consumer)

@@ -3,12 +3,13 @@ package broker
 import (
 	"context"
 	"maps"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // After a crash, a replica may lack a file, whose messages NATS takes for consumed. As the stream's leader, it would
@@ -68,7 +69,6 @@ func (b *Broker) holdUncheckedReplicas() {
 func (b *Broker) repeatUntilCompared(interval time.Duration, f func()) {
 	c := b.cluster
 	c.hold.wg.Go(func() {
-		defer warnAboutFields(b.log)
 		for !c.wasCompared.Load() || c.loss.Load() != nil {
 			f()
 			select {
@@ -82,7 +82,6 @@ func (b *Broker) repeatUntilCompared(interval time.Duration, f func()) {
 
 // HasHeldReplicas reports whether this node has started after a crash, and has replicas that may not lead yet.
 func (b *Broker) HasHeldReplicas() bool {
-	defer warnAboutFields(b.log)
 	c := b.cluster
 	return len(b.UncheckedGroups) > 0 && !c.wasCompared.Load() && (c.hold.wasHolding.Load() || len(c.hold.update()) > 0)
 }
@@ -104,7 +103,7 @@ func (h *replicaHold) update() (nodeByStream map[string]server.RaftNode) {
 	defer h.mu.Unlock()
 	nodeByStream = make(map[string]server.RaftNode)
 	maps.DeleteFunc(h.members, func(node server.RaftNode, _ *raftMember) bool { return node.State() == server.Closed })
-	for group, node := range listRaftNodes(h.srv) {
+	for group, node := range natsfields.RaftNodes(h.srv) {
 		if h.members[node] == nil {
 			h.members[node] = newRaftMember(node)
 		}
@@ -131,8 +130,8 @@ func (h *replicaHold) update() (nodeByStream map[string]server.RaftNode) {
 
 func newRaftMember(node server.RaftNode) *raftMember {
 	var labels map[string]string
-	if log := *typedField[server.WAL](node, "wal"); log.Type() == server.FileStorage {
-		readField(log, "mu", "cfg", func(v reflect.Value) { labels = v.Interface().(server.FileStreamInfo).Metadata })
+	if log, isFile := natsfields.RaftLog(node); isFile {
+		labels = log.Labels()
 	}
 	return &raftMember{stream: labels["stream"], consumer: labels["consumer"]}
 }
@@ -185,33 +184,4 @@ func (h *replicaHold) setSharing(node server.RaftNode, isSharing bool) {
 	if m := h.members[node]; m != nil {
 		m.isSharing = isSharing
 	}
-}
-
-// listGroupLocks returns the lock of a stream, and the locks of its consumers by their Raft group. streamMu is nil if
-// the server has no such stream.
-func listGroupLocks(srv *server.Server, name string) (streamMu *sync.RWMutex, muByConsumer map[server.RaftNode]*sync.RWMutex) {
-	var stream any
-	visitStoreOwners(srv, func(owners reflect.Value, storeField string) {
-		if owner := owners.MapIndex(reflect.ValueOf(name)); storeField == "store" && owner.IsValid() {
-			stream = owner.Interface()
-		}
-	})
-	if stream == nil {
-		return nil, nil
-	}
-	var consumers []any
-	readField(stream, "mu", "consumers", func(v reflect.Value) {
-		for _, consumer := range v.Seq2() {
-			consumers = append(consumers, consumer.Interface())
-		}
-	})
-	muByConsumer = make(map[server.RaftNode]*sync.RWMutex)
-	for _, consumer := range consumers {
-		readField(consumer, "mu", "node", func(v reflect.Value) {
-			if node, isReplicated := v.Interface().(server.RaftNode); isReplicated {
-				muByConsumer[node] = typedField[sync.RWMutex](consumer, "mu")
-			}
-		})
-	}
-	return typedField[sync.RWMutex](stream, "mu"), muByConsumer
 }

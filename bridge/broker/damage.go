@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -179,9 +180,8 @@ func (b *Broker) checkFailure() error {
 // server often replaces the error of a system call with a text of its own, and it also logs errors of stores that it is
 // deleting. After such a log entry, findDiskFailure therefore asks the stores.
 func (b *Broker) findDiskFailure() error {
-	defer warnAboutFields(b.log)
 	if b.serverLog.diskFailure.Load() == nil && b.serverLog.hasNewWriteError.Swap(false) {
-		if err := findWriteError(b.srv); err != nil {
+		if err := natsfields.FindWriteError(b.srv); err != nil {
 			b.serverLog.diskFailure.CompareAndSwap(nil, &err)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // The ack waits of natstomp's consumers. See [Broker.AckWait].
@@ -15,14 +17,27 @@ const (
 	FastAckWait = 12 * time.Second
 )
 
-// HasFastElections makes cluster nodes use FastAckWait. Only the natstomp program sets it, before Start and after it
-// has shortened nats-server's election timers. The timers belong to the process, so a library must not change them.
-var HasFastElections bool
+// hasFastElections makes cluster nodes use FastAckWait. It is set by ShortenElections.
+var hasFastElections bool
+
+// ShortenElections makes a cluster replace a failed node sooner. Call it before any NATS server starts. Only the
+// natstomp program calls it: the timers belong to the process, so a library must not change them.
+//
+// A killed node closes its routes, and the other nodes then call an election at once. The timers matter after a tied
+// vote, and if a node goes silent. An idle leader can skip every other heartbeat, so these values let it stall for
+// 1.5 s without being replaced. The defaults allow 2 s.
+//
+// The other timers keep their defaults. Heartbeats, one a second, are the main cost of an idle queue, and a narrower
+// range of campaign delays would cause more ties.
+func ShortenElections() {
+	natsfields.SetElectionTimeout(3500*time.Millisecond, 5*time.Second)
+	hasFastElections = true
+}
 
 // AckWait returns how long JetStream waits for an ack or a progress report before it redelivers a message. It
 // determines how soon the messages of a crashed node are redelivered.
 func (b *Broker) AckWait() time.Duration {
-	if b.IsCluster() && HasFastElections {
+	if b.IsCluster() && hasFastElections {
 		return FastAckWait
 	}
 	return DefaultAckWait
@@ -62,8 +77,7 @@ func (b *Broker) stepDown() {
 
 // forEachRaftGroup calls visit with this node's member of each Raft group.
 func (b *Broker) forEachRaftGroup(visit func(server.RaftNode, server.RaftzGroup)) {
-	defer warnAboutFields(b.log)
-	nodes := listRaftNodes(b.srv)
+	nodes := natsfields.RaftNodes(b.srv)
 	for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
 		// Raftz returns nil only if it gets no account.
 		for name, group := range (*b.srv.Raftz(&server.RaftzOptions{AccountFilter: account}))[account] {

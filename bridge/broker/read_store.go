@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
 // StoredMessage is a message as a stream holds it.
@@ -24,13 +26,11 @@ func (b *Broker) CanReadStore() bool { return !b.IsShared() && b.hasVerifiedServ
 // ReadStore calls handle, in order, for the messages of a stream from firstSeq to lastSeq, and stops at its first
 // error. handle must not retain the slices. Unlike the JetStream API, ReadStore is faster than clients can publish.
 func (b *Broker) ReadStore(ctx context.Context, stream string, firstSeq, lastSeq uint64, handle func(StoredMessage) error) error {
-	store := findStreamStore(b.srv, stream)
+	store := natsfields.StreamStore(b.srv, stream)
 	if store == nil {
 		return jetstream.ErrStreamNotFound
 	}
 	m := new(server.StoreMsg)
-	subject, storedAt := typedField[string](m, "subj"), typedField[int64](m, "ts")
-	header, body := typedField[[]byte](m, "hdr"), typedField[[]byte](m, "msg")
 	for next := firstSeq; next <= lastSeq && ctx.Err() == nil; {
 		loaded, sequence, err := store.LoadNextMsg(">", true, next, m)
 		if errors.Is(err, server.ErrStoreEOF) || err == nil && sequence > lastSeq {
@@ -39,8 +39,8 @@ func (b *Broker) ReadStore(ctx context.Context, stream string, firstSeq, lastSeq
 		if err != nil {
 			return err
 		}
-		*m = *loaded
-		if err := handle(StoredMessage{*subject, sequence, *storedAt, *header, *body}); err != nil {
+		subject, header, body, storedAt := natsfields.ReadMessage(loaded)
+		if err := handle(StoredMessage{subject, sequence, storedAt, header, body}); err != nil {
 			return err
 		}
 		next = sequence + 1

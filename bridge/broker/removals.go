@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"reflect"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 )
 
@@ -72,7 +70,7 @@ func (b *Broker) findOwnFileStore(stream string) server.StreamStore {
 	if !b.CanReadStore() {
 		return nil
 	}
-	if store := findStreamStore(b.srv, stream); store != nil && store.Type() == server.FileStorage {
+	if store := natsfields.StreamStore(b.srv, stream); store != nil && store.Type() == server.FileStorage {
 		return store
 	}
 	return nil
@@ -81,31 +79,9 @@ func (b *Broker) findOwnFileStore(stream string) server.StreamStore {
 // SaveAcks waits until a consumer has written the acks that it has confirmed, which it does up to 100 ms later. It has
 // an effect only on a single node.
 func (b *Broker) SaveAcks(ctx context.Context, stream, consumer string) error {
-	store := b.findOwnFileStore(stream)
-	if store == nil {
+	store, exists := natsfields.AsStore(b.findOwnFileStore(stream))
+	if !exists {
 		return nil
 	}
-	var consumers []server.ConsumerStore
-	readField(store, "cmu", "cfs", func(v reflect.Value) { consumers = slices.Clone(v.Interface().([]server.ConsumerStore)) })
-	for _, c := range consumers {
-		if c.Type() != server.FileStorage || *typedField[string](c, "name") != consumer {
-			continue
-		}
-		var requests, stopped chan struct{}
-		mu := typedField[sync.Mutex](c, "mu")
-		mu.Lock()
-		requests = *typedField[chan struct{}](c, "fch")
-		stopped = *typedField[chan struct{}](c, "qch")
-		mu.Unlock()
-		// The channel holds one request. The third fits when the writer has finished the first and taken the second.
-		for i := 0; i < 3 && stopped != nil; i++ {
-			select {
-			case requests <- struct{}{}:
-			case <-stopped:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-	}
-	return nil
+	return store.SavePosition(ctx, consumer)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -19,7 +20,7 @@ import (
 var verifiedServerVersions = []string{"2.15.4"}
 
 func (b *Broker) hasVerifiedServer() bool {
-	return slices.Contains(verifiedServerVersions, b.serverVersion)
+	return slices.Contains(verifiedServerVersions, b.serverVersion) && natsfields.Check() == nil
 }
 
 // hasKnownMinorVersion reports whether the server differs from a verified version at most in its patch number.
@@ -34,6 +35,9 @@ func (b *Broker) checkServerVersion(isCluster bool) error {
 	verified := strings.Join(verifiedServerVersions, " or ")
 	if isCluster && !b.hasKnownMinorVersion() {
 		return fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified)
+	}
+	if err := natsfields.Check(); err != nil {
+		b.log.Warn("this nats-server version lacks a field; backlogs need more memory, or recovery from failures is slower", "err", err)
 	}
 	if !b.hasVerifiedServer() {
 		b.log.Warn("embedded NATS server version is not verified; natstomp may be much slower and need more memory",

@@ -5,6 +5,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
@@ -13,7 +14,7 @@ func main() {
 		tuneGC(defaultGCPercent)
 		releaseMemoryWhenQuiet(burstDetector{})
 	}
-	shortenElections()
+	broker.ShortenElections()
 	p := cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 	if limit, err := memlimit.FromCgroup(); err == nil { // It fails if there is no cgroup or no limit.
 		p.CgroupMemory = limit

@@ -1,4 +1,4 @@
-package main
+package natsfields
 
 import (
 	"os"
@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestLinkedNames checks the names that elections.go links to. If it fails after an upgrade of nats-server, review
-// shortenElections. The test does not run main, so it also shows that no library changes the timers.
+// TestLinkedNames checks the names that timers.go links to. If it fails after an upgrade of nats-server, review
+// broker.ShortenElections.
 func TestLinkedNames(t *testing.T) {
 	got := [...]time.Duration{minElectionTimeout, maxElectionTimeout}
 	if want := [...]time.Duration{4 * time.Second, 9 * time.Second}; got != want {

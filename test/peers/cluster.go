@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -11,14 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/queue"
-	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
@@ -35,21 +32,14 @@ type cluster interface {
 	kill(node int)
 	// restart starts a killed node, and waits until it accepts clients.
 	restart(node int) error
+	// sumTerms returns the sum of the Raft terms of all queues. Each election adds one.
+	sumTerms() (int, error)
 }
 
-var natstompClusters = []broker{
+var clusterBrokers = []broker{
 	{"natstomp", func(dir string) (runningBroker, error) { return startNatstompCluster("", dir) }},
 	{baseline, func(dir string) (runningBroker, error) { return startNatstompCluster(*baselinePath, dir) }},
-}
-
-var clusterBrokers = slices.Concat(natstompClusters, []broker{{rabbitMQ, startRabbitMQCluster}})
-
-// clusterWorkloads are explained in docs/benchmarks.md.
-var clusterWorkloads = []workload{
-	{"Replicated queue, 100 sends in flight", "messages/s", false, "", onQueueLeader(persistentQueue + " --receipts 100")},
-	{"Replicated queue, 1 send in flight", "messages/s", false, "", onQueueLeader(persistentQueue + " --receipts 1")},
-	// This workload comes last, because the nodes may get new addresses.
-	{"Pause after the queue's leader is killed", milliseconds, false, "", inSequence(measureLeaderKills)},
+	{rabbitMQQuorum, startRabbitMQCluster},
 }
 
 type natstompCluster [clusterSize]*testserver.Server
@@ -120,10 +110,36 @@ func (c natstompCluster) leader(ctx context.Context, name string) (int, error) {
 	return strconv.Atoi(info.Leader)
 }
 
+// sumTerms reads the terms that the first node has saved. A queue has one Raft group for its stream, and one for its
+// consumer.
+func (c natstompCluster) sumTerms() (sum int, _ error) {
+	pattern := filepath.Join(c[0].StoreDir(), "jetstream", "$SYS", "_js_", "*", "tav.idx")
+	paths, _ := filepath.Glob(pattern) // The pattern is valid.
+	if len(paths) == 0 {
+		return 0, fmt.Errorf("no file matches %s", pattern)
+	}
+	for _, path := range paths {
+		termAndVote, err := os.ReadFile(path)
+		if err != nil {
+			return 0, err
+		}
+		sum += int(binary.LittleEndian.Uint64(termAndVote))
+	}
+	return sum, nil
+}
+
 type rabbitMQCluster struct{ *judges.RabbitMQCluster }
 
 func startRabbitMQCluster(dir string) (runningBroker, error) {
-	c, err := judges.StartRabbitMQCluster(dir)
+	var dataDirs [clusterSize]string
+	for node := range dataDirs {
+		dataDir, err := createNodeDir(dir, node)
+		if err != nil {
+			return runningBroker{}, err
+		}
+		dataDirs[node] = dataDir
+	}
+	c, err := judges.StartRabbitMQCluster(dir, dataDirs)
 	if err != nil {
 		return runningBroker{}, err
 	}
@@ -133,79 +149,6 @@ func startRabbitMQCluster(dir string) (runningBroker, error) {
 func (c rabbitMQCluster) address(node int) string { return c.Nodes[node].Address() }
 func (c rabbitMQCluster) kill(node int)           { c.Nodes[node].Crash() }
 func (c rabbitMQCluster) restart(node int) error  { return c.Nodes[node].Restart() }
+func (c rabbitMQCluster) sumTerms() (int, error)  { return c.SumTerms() }
 
 func (c rabbitMQCluster) leader(_ context.Context, queue string) (int, error) { return c.Leader(queue) }
-
-// createQueue creates an empty queue, and waits until all nodes have a replica. It returns the queue's destination and
-// its leader.
-func createQueue(ctx context.Context, c cluster) (destination string, leader int, err error) {
-	queue := "peers-" + rand.Text()
-	destination = "/queue/" + queue
-	conn, _, err := connect(runningBroker{tcpAddress: c.address(0)})
-	if err != nil {
-		return "", 0, err
-	}
-	err = errors.Join(
-		conn.Confirm(stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "ack", "client-individual"), responseTimeout),
-		conn.Confirm(stompclient.New("UNSUBSCRIBE", "id", "1"), responseTimeout), conn.Close())
-	if err != nil {
-		return "", 0, err
-	}
-	err = poll.Wait(func() (err error) {
-		leader, err = c.leader(ctx, queue)
-		return err
-	})
-	return destination, leader, err
-}
-
-// onQueueLeader is like overTCP, but connects the clients to the node that leads their queue, and sets the prefetch.
-func onQueueLeader(args string) measureFunc {
-	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
-		destination, leader, err := createQueue(ctx, b.cluster)
-		if err != nil {
-			return 0, err
-		}
-		result, err := runBenchCommand(ctx, "tcp://"+b.cluster.address(leader), duration, args+" --header prefetch-count:"+equalPrefetch+" --destination "+destination)
-		return result.ReceivedPerSecond, err
-	})
-}
-
-// measureLeaderKills measures how long a sender on another node waits after a queue's leader was killed. Elections take
-// a random time, so it takes more samples than the other workloads.
-func measureLeaderKills(ctx context.Context, b runningBroker) (pauses []float64, err error) {
-	for range 1 + 2**runCount {
-		destination, leader, err := createQueue(ctx, b.cluster)
-		if err != nil {
-			return nil, err
-		}
-		pause, err := measurePause(ctx, b.cluster, destination, leader)
-		if err == nil {
-			err = b.cluster.restart(leader)
-		}
-		if err != nil {
-			return nil, err
-		}
-		pauses = append(pauses, float64(pause.Milliseconds()))
-	}
-	return pauses, nil
-}
-
-// measurePause sends one message at a time for a second, and kills the leader. It returns the time until the next
-// message is confirmed.
-func measurePause(ctx context.Context, c cluster, destination string, leader int) (pause time.Duration, err error) {
-	conn, _, err := connect(runningBroker{tcpAddress: c.address((leader + 1) % clusterSize)})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, conn.Close()) }()
-	send := stompclient.New("SEND", "destination", destination, "persistent", "true").WithBody([]byte(strings.Repeat("x", bodySize)))
-	for start := time.Now(); time.Since(start) < time.Second; {
-		if err := errors.Join(conn.Confirm(send, responseTimeout), ctx.Err()); err != nil {
-			return 0, err
-		}
-	}
-	killedAt := time.Now()
-	c.kill(leader)
-	err = conn.Confirm(send, responseTimeout)
-	return time.Since(killedAt), err
-}

@@ -67,7 +67,7 @@ type stage struct {
 // core.
 var comparisons = []comparison{
 	{"queues", queueStages, startOnAllCores, warmUpManyQueues, report.writeQueues},
-	{"cluster", []stage{{clusterBrokers, clusterWorkloads, 0, false}}, startOnAllCores, nil, report.writeCluster},
+	{"cluster", clusterStages, startOnAllCores, nil, report.writeCluster},
 	{"single", []stage{{brokers, workloads, 0, true}}, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
 	{"backlog", []stage{{brokers, backlogWorkloads, 0, false}}, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
 }

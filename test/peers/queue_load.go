@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/natstomp/natstomp/test/fixture/slowdisk"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
@@ -28,6 +30,10 @@ type queueLoad struct {
 	interval     time.Duration
 	isPeriodic   bool // Every interval has the same length. Otherwise messages are due at random times.
 	confirmsAcks bool // A receiver waits for the RECEIPT of an ACK before it sends the next one.
+	// latencyWindow is the time at the end of a run in which latencies count. With 0, it is three quarters of the run,
+	// because the broker may at first still be busy with the new subscriptions.
+	latencyWindow time.Duration
+	stalledDisk   *slowdisk.Disk // If not nil, this disk begins to stall when the senders start.
 }
 
 // queueResult holds the results of one run by the last part of their rows' names, such as "p50".
@@ -38,6 +44,7 @@ func (l queueLoad) run(ctx context.Context, b runningBroker, duration time.Durat
 	if l.isPeriodic {
 		duration += l.interval // Every queue gets a message, however short the run is.
 	}
+	l.latencyWindow = cmp.Or(l.latencyWindow, duration*3/4)
 	r := &queueRun{queueLoad: l, duration: duration, body: make([]byte, l.bodySize), pending: map[string]bool{}}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(r.body) // No broker can compress this body. Read never fails.
 	// The end of the context closes all connections, so the first error stops all clients.
@@ -110,6 +117,11 @@ func (r *queueRun) measure(ctx context.Context, b runningBroker, senders []*stom
 	if err != nil {
 		return nil, err
 	}
+	if r.stalledDisk != nil {
+		if err := r.stalledDisk.StartStalls(); err != nil {
+			return nil, err
+		}
+	}
 	var group errgroup.Group
 	start := time.Now()
 	for pair, conn := range senders {
@@ -164,7 +176,7 @@ func (r *queueRun) send(conn *stompclient.Conn, destination string, start time.T
 		if err := conn.Confirm(send.WithBody(r.body), responseTimeout); err != nil {
 			return err
 		}
-		if due.Sub(start) >= r.duration/4 { // At first, the broker may still be busy with the new subscriptions.
+		if due.Sub(start) >= r.duration-r.latencyWindow {
 			r.mu.Lock()
 			r.latencies = append(r.latencies, time.Since(readyAt))
 			r.mu.Unlock()

@@ -22,8 +22,6 @@ var queueStages = []stage{
 	{brokers, comparedQueueWorkloads("local disk"), 0, true},
 	{natstompBrokers, natstompQueueWorkloads("slow disk"), 1, true},
 	{natstompBrokers, natstompQueueWorkloads("local disk"), 0, true},
-	// An idle cluster still sends heartbeats for each queue, which would slow down the other cluster.
-	{natstompClusters, slices.Concat(clusterQueueWorkloads(4), clusterQueueWorkloads(200)), clusterSize, false},
 }
 
 var manyQueues = queueLoad{queueCount: 200, pairCount: 200, bodySize: bodySize}
@@ -43,12 +41,6 @@ func natstompQueueWorkloads(disk string) []workload {
 	return slices.Concat(confirmed.rows("Confirmed acks, "+disk), quiet.rows("1,000 quiet queues, "+disk))
 }
 
-func clusterQueueWorkloads(queueCount int) []workload {
-	name, l := fmt.Sprintf("Cluster, %d queues", queueCount), manyQueues
-	l.queueCount = queueCount
-	return slices.Concat(l.rows(name), l.atRate(500).rows(name+", 500/s"))
-}
-
 // atRate returns l with a fixed number of messages a second for all senders together.
 func (l queueLoad) atRate(rate int) queueLoad {
 	l.interval = time.Duration(l.pairCount) * time.Second / time.Duration(rate)
@@ -57,12 +49,15 @@ func (l queueLoad) atRate(rate int) queueLoad {
 
 // rows returns the workloads for the rate of l, or for its latencies if the rate is fixed, and for its disk writes.
 // They all share the same runs.
-func (l queueLoad) rows(name string) []workload {
+func (l queueLoad) rows(name string) []workload { return l.rowsOf(name, l.run) }
+
+// rowsOf is like rows, for a function that wraps l.run.
+func (l queueLoad) rowsOf(name string, run runFunc[queueResult]) []workload {
 	var runs map[string][]queueResult // for the brokers that were measured last, by name
 	row := func(key, unit string) workload {
 		measure := func(ctx context.Context, brokers []runningBroker) (_ map[string][]float64, err error) {
 			if runs[brokers[0].name] == nil {
-				runs, err = inTurns(l.run)(ctx, brokers)
+				runs, err = inTurns(run)(ctx, brokers)
 			}
 			values := map[string][]float64{}
 			for broker, results := range runs {

@@ -64,9 +64,16 @@ func (r report) write(root string) error {
 	)
 }
 
-// writeCluster updates the comparison of clusters on the benchmarks page.
+// writeCluster updates the comparison of clusters on the benchmarks page, and its row in the README.
 func (r report) writeCluster(root string) error {
-	return replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "cluster results", r.page())
+	var readme report // The README has a column for each broker, also for those that have no cluster.
+	for _, b := range brokers {
+		readme.brokers = append(readme.brokers, brokerResults{name: b.name})
+	}
+	return errors.Join(
+		readme.withRows(r.workloads, r.brokers).withoutBaseline().writeReadme(root),
+		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "cluster results", r.page()),
+	)
 }
 
 // writeBacklog updates the comparison of backlogs on the benchmarks page, and its row in the README.
@@ -86,12 +93,13 @@ func (r report) writeQueues(root string) error {
 func (r report) writeReadme(root string) error {
 	return editResults(filepath.Join(root, "README.md"), "results", func(oldTable string) string {
 		old, own := splitTable(oldTable), splitTable(r.table(func(w workload) bool { return w.isInReadme }))
-		return own.header + cmp.Or(own.queues, old.queues) + cmp.Or(own.single, old.single) + cmp.Or(own.backlog, old.backlog)
+		return own.header + cmp.Or(own.queues, old.queues) + cmp.Or(own.cluster, old.cluster) +
+			cmp.Or(own.single, old.single) + cmp.Or(own.backlog, old.backlog)
 	})
 }
 
 // readmeTable holds the lines of the README's table by the comparison that writes them.
-type readmeTable struct{ header, queues, single, backlog string }
+type readmeTable struct{ header, queues, cluster, single, backlog string }
 
 func splitTable(table string) (t readmeTable) {
 	for i, line := range strings.SplitAfter(table, "\n") {
@@ -100,6 +108,8 @@ func splitTable(table string) (t readmeTable) {
 			t.header += line
 		case strings.HasPrefix(line, "| "+queuesRowPrefix):
 			t.queues += line
+		case strings.HasPrefix(line, "| "+clusterReadmeRow):
+			t.cluster += line
 		case strings.HasPrefix(line, "| "+backlogReadmeRow):
 			t.backlog += line
 		default:
@@ -169,9 +179,13 @@ func (r report) table(include func(workload) bool) string {
 		}
 		fmt.Fprintf(&table, "| %s | %s |", w.name, w.unit)
 		medians := r.medians(i)
-		for _, median := range medians {
+		for j, median := range medians {
 			cell := formatResult(median)
-			if median == bestResult(medians, w.unit) {
+			switch {
+			case len(r.brokers[j].values[i]) == 0: // The broker did not run the workload.
+			case w.unit == inAllRuns: // A count is exact, and may be 0.
+				cell = strconv.Itoa(int(median))
+			case median == bestResult(medians, w.unit):
 				cell = "**" + cell + "**"
 			}
 			table.WriteString(" " + cell + " |")
@@ -186,8 +200,9 @@ func (r report) conditions() string {
 	var versions []string
 	var deviations []float64 // for each result, the largest relative distance of a run from the median
 	for brokerIndex, b := range r.brokers {
-		if b.name != rabbitMQQuorum { // It is the same program as rabbitMQ.
-			versions = append(versions, b.name+" "+b.version)
+		version := strings.Replace(b.name, rabbitMQQuorum, rabbitMQ, 1) + " " + b.version // Both are the same program.
+		if !slices.Contains(versions, version) {
+			versions = append(versions, version)
 		}
 		for i, values := range b.values {
 			if median := r.medians(i)[brokerIndex]; median > 0 && len(values) > 1 {

@@ -37,6 +37,18 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestTableShowsCountOfZero checks that no election is not mistaken for a missing result.
+func TestTableShowsCountOfZero(t *testing.T) {
+	r := report{
+		workloads: []workload{{name: "Elections", unit: inAllRuns}},
+		brokers:   []brokerResults{{values: [][]float64{{0}}}, {values: [][]float64{{1234}}}, {values: [][]float64{nil}}},
+	}
+	want := "| 0 | 1234 | n/a |\n"
+	if got := r.table(func(workload) bool { return true }); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
 // TestWithRows checks that results stay in their rows and columns if the stages have different brokers.
 func TestWithRows(t *testing.T) {
 	r := report{}.
@@ -109,8 +121,10 @@ func TestPartsShareReadmeTable(t *testing.T) {
 	begin, end := markers("results")
 	backlogBegin, backlogEnd := markers("backlog results")
 	queuesBegin, queuesEnd := markers("queues results")
+	clusterBegin, clusterEnd := markers("cluster results")
+	page := begin + end + backlogBegin + backlogEnd + queuesBegin + queuesEnd + clusterBegin + clusterEnd
 	for _, name := range []string{"README.md", "docs/benchmarks.md"} {
-		if err := os.WriteFile(filepath.Join(root, name), []byte(begin+end+backlogBegin+backlogEnd+queuesBegin+queuesEnd), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(page), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -131,6 +145,11 @@ func TestPartsShareReadmeTable(t *testing.T) {
 	queuesRow = "| 200 queues, slow disk: rate | messages/s | 5 | **9** |\n"
 	queues := queueStages[0].workloads[0]
 	expectRows(errors.Join(result(queues, 6).writeQueues(root), result(queues, 5).writeQueues(root)), "1", "2")
+	queuesRow += "| " + clusterReadmeRow + " | messages/s | 7 | n/a | **9** | n/a |\n"
+	cluster := result(clusterStages[0].workloads[0], 7)
+	cluster.brokers[0].name = "natstomp"
+	cluster.brokers[1].name = rabbitMQQuorum
+	expectRows(errors.Join(cluster.writeCluster(root), cluster.writeCluster(root)), "1", "2")
 	expectRows(result(topic, 3).write(root), "3", "2")
 	expectRows(result(backlog, 4).writeBacklog(root), "3", "4")
 }

@@ -30,6 +30,7 @@ const (
 	microseconds = "µs, lower is better"
 	mebibytes    = "MiB, lower is better"
 	perMessage   = "per message, lower is better"
+	inAllRuns    = "in all runs, lower is better" // the only unit for which 0 is a result
 )
 
 // workload is one row of the results table.

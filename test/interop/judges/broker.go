@@ -71,14 +71,15 @@ func StartConfiguredActiveMQ(dir string) (*Broker, error) {
 // one for the management plugin turns that on. The caller must Stop the broker.
 func StartRabbitMQ(dir string, settings ...string) (*Broker, error) {
 	return rabbitMQNode{
-		name: "judges@localhost", dir: dir, homeDir: dir, extraConfig: strings.Join(settings, "\n") + "\n",
+		name: "judges@localhost", dir: dir, dataDir: dir, homeDir: dir, extraConfig: strings.Join(settings, "\n") + "\n",
 		epmdPort: portOf(FreeAddress()), startsEPMD: true,
 	}.start()
 }
 
 // rabbitMQNode describes a RabbitMQ process.
 type rabbitMQNode struct {
-	name, dir   string
+	name, dir   string // dir holds the configuration and the log.
+	dataDir     string
 	extraConfig string
 	// The nodes of a cluster share the Erlang cookie in homeDir, and the port mapper, which the first one starts.
 	homeDir, epmdPort string
@@ -106,7 +107,7 @@ func (n rabbitMQNode) start() (*Broker, error) {
 	// Run RabbitMQ's internal start script directly. The rabbitmq-server command in PATH is a wrapper that works only
 	// with the system user rabbitmq and the directory /var/lib/rabbitmq.
 	environment := append(os.Environ(),
-		"HOME="+n.homeDir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+dir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
+		"HOME="+n.homeDir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+n.dataDir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
 		"RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/enabled_plugins", "RABBITMQ_PID_FILE="+dir+"/pid",
 		"RABBITMQ_NODENAME="+n.name, "RABBITMQ_DIST_PORT="+portOf(FreeAddress()), "ERL_EPMD_PORT="+n.epmdPort,

@@ -30,6 +30,16 @@ type step struct {
 var steps = [Current]step{
 	{changesName: func(string) bool { return true }, plan: planLongNames},
 	{changesName: escapedOrRaw.MatchString, prepareDirectory: recordServerVersion, plan: planSubjectEscapes},
+	{changesName: func(string) bool { return false }, plan: planNoChange},
+}
+
+// planNoChange is the plan of a step that only allows new files, which an older version would ignore.
+func planNoChange(s Stream, _ *router.Router) (change, error) {
+	return change{
+		name:     s.Config.Name,
+		subject:  func(subject string) string { return subject },
+		consumer: func(*server.ConsumerConfig) bool { return true },
+	}, nil
 }
 
 // change is what one step does to one stream.

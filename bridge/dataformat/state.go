@@ -10,7 +10,7 @@ import (
 
 const (
 	// Current is the format that this version writes. It changes when an older natstomp would misread the data.
-	Current = 2
+	Current = 3
 	// Unknown is the format of data that has not been examined yet.
 	Unknown = -1
 	// MetadataKey is the key in the metadata of a stream that holds a State.

@@ -2,19 +2,13 @@ package broker
 
 import (
 	"cmp"
-	"context"
-	"maps"
 	"math"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
@@ -32,12 +26,6 @@ const (
 	blockCountDivisor = 256
 	// The budget is 1/blockBudgetDivisor of memory_limit or GOMEMLIMIT, or defaultBlockBudget without a limit.
 	blockBudgetDivisor, defaultBlockBudget = 17, 128 << 20
-
-	// nats-server does not announce new replicas, so the stores are counted periodically. The short interval applies
-	// while a new store would need small blocks.
-	shortStoreCountInterval, longStoreCountInterval = 10 * time.Millisecond, 100 * time.Millisecond
-	// storeScanInterval is the longest time until a new store is found, if it has replaced another one.
-	storeScanInterval = time.Second
 )
 
 // blockSizer divides a memory budget among the stores of one server that have a backlog.
@@ -50,21 +38,16 @@ type blockSizer struct {
 // forceSmallBlocks is set with the linker flag -X by the fault tests, which have few queues.
 var forceSmallBlocks string
 
-// startBlockSizing manages the block sizes of a verified server until stop is called.
-func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
+// newBlockSizer returns a blockSizer for memory_limit, which is in bytes and may be 0.
+func newBlockSizer(memoryLimit int64) *blockSizer {
 	if runtimeLimit := debug.SetMemoryLimit(-1); memoryLimit == 0 && runtimeLimit < math.MaxInt64 { // -1 only reads it.
 		memoryLimit = runtimeLimit
 	}
-	sizer := blockSizer{budget: cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)}
+	sizer := &blockSizer{budget: cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)}
 	if forceSmallBlocks != "" {
 		sizer.budget = 0
 	}
-	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(context.Background())
-	if b.hasVerifiedServer() {
-		wg.Go(func() { sizer.run(ctx, b.srv) })
-	}
-	return func() { cancel(); wg.Wait() }
+	return sizer
 }
 
 // blockSize returns the block size for a store that holds contentBytes. The store gets an equal share of the budget, or
@@ -78,47 +61,6 @@ func (z *blockSizer) blockSize(contentBytes int64) uint64 {
 		}
 	}
 	return minBlockBytes
-}
-
-// run manages the block sizes of the queues and Raft logs of srv until ctx is done.
-func (z *blockSizer) run(ctx context.Context, srv *server.Server) {
-	var (
-		known      map[natsfields.Store]bool
-		knownCount int
-		scannedAt  time.Time
-	)
-	for {
-		if count := natsfields.CountStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
-			current := make(map[natsfields.Store]bool, count)
-			for _, store := range listFileStores(srv) {
-				if current[store] = true; !known[store] {
-					z.manage(store)
-				}
-			}
-			known, knownCount, scannedAt = current, count, time.Now()
-		}
-		interval := longStoreCountInterval
-		if z.blockSize(0) < server.FileStoreMaxBlkSize {
-			interval = shortStoreCountInterval
-		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// listFileStores returns the stores of the queues and Raft logs that are on disk. The other streams are few, and rely
-// on atomic batches, which a power cut can split between two blocks.
-func listFileStores(srv *server.Server) []natsfields.Store {
-	stores := slices.Collect(maps.Values(natsfields.RaftLogs(srv)))
-	for name, store := range natsfields.StreamStores(srv.GlobalAccount()) {
-		if strings.HasPrefix(name, fsync.QueueStreamPrefix) {
-			stores = append(stores, store)
-		}
-	}
-	return stores
 }
 
 // manage makes a store adjust its block size whenever it has stored a message. The size never exceeds the one that

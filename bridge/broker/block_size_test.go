@@ -90,7 +90,7 @@ func TestBlockSizeFollowsBacklogs(t *testing.T) {
 	}
 	s.fill("Q_0", 1)
 	sizer := blockSizer{budget: 2 << 20}
-	for _, store := range listFileStores(s.Server) {
+	for _, store := range listQueueStores(s.Server) {
 		sizer.manage(store)
 	}
 	s.fill("Q_1", 1)

@@ -84,7 +84,7 @@ type Broker struct {
 	log             *slog.Logger
 	srv             *server.Server
 	serverVersion   string
-	stopBlockSizing func() // set together with srv
+	stopStoreScans  func() // set together with srv
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
 	simulatedAddr   net.Addr             // replaces that port in tests; see package network
@@ -106,8 +106,10 @@ type Broker struct {
 	lastProbeErr    atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
 	connClosed      chan error            // see reportClosed
 
-	// These fields are only set in a cluster.
-	diskHangs        chan struct{}
+	// These fields are only used in a cluster.
+	diskFailed       context.Context // done when the server cannot go on without its disk; the cause says why
+	failDisk         context.CancelCauseFunc
+	raftJournal      raftJournal
 	stopDiskWatchdog func()
 
 	// These fields are only set for an external NATS server.
@@ -125,6 +127,7 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		cfg: cfg, log: o.Logger, serverVersion: cmp.Or(o.serverVersion, server.VERSION), connClosed: make(chan error, 1),
 		DataConn: newConn(cfg.PublishTimeout), ControlConn: newConn(cfg.PublishTimeout), WildcardConn: newConn(cfg.PublishTimeout),
 	}
+	b.diskFailed, b.failDisk = context.WithCancelCause(context.Background())
 	if cfg.External() {
 		b.requiresLogin = o.RequiresLogin
 		if err := b.startExternal(); err != nil {
@@ -421,6 +424,9 @@ func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr er
 	if b.syncer != nil {
 		syncErr = b.syncer.Stop()
 	}
+	if serverStopped && b.raftJournal.syncer != nil {
+		syncErr = b.raftJournal.syncer.Stop()
+	}
 	return serverStopped, syncErr
 }
 
@@ -431,7 +437,7 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 		defer close(stopped)
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
-		b.stopBlockSizing()
+		b.stopStoreScans()
 		if b.IsCluster() {
 			b.cluster.lameDuckWG.Wait()
 			b.cluster.hold.wg.Wait()

@@ -120,8 +120,8 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 	for {
 		select {
 		case <-ticker.C:
-		case <-b.diskHangs:
-			return ErrDiskHangs
+		case <-b.DiskHangs():
+			return context.Cause(b.diskFailed)
 		case err := <-b.connClosed:
 			if ctx.Err() == nil {
 				return err
@@ -158,7 +158,7 @@ func (b *Broker) checkFailure() error {
 	if b.IsCluster() && b.cluster.loss.Load() != nil {
 		return *b.cluster.loss.Load()
 	}
-	if failure := b.findDiskFailure(); failure != nil {
+	if failure := cmp.Or(b.findDiskFailure(), b.raftJournal.failure.Err()); failure != nil {
 		if b.IsCluster() {
 			return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%w); "+
 				"free up space or repair the disk, then restart the node", failure)

@@ -17,17 +17,17 @@ var ErrDiskHangs = fmt.Errorf("the disk has not completed a write for %v; repair
 
 // DiskHangs returns a channel that is closed when the disk of a cluster node hangs. The process must then exit. The
 // embedded server cannot stop without its disk, and its Raft heartbeats keep the other nodes from replacing it.
-func (b *Broker) DiskHangs() <-chan struct{} { return b.diskHangs }
+func (b *Broker) DiskHangs() <-chan struct{} { return b.diskFailed.Done() }
 
 // startDiskWatchdog watches the disk until b.stopDiskWatchdog is called.
 func (b *Broker) startDiskWatchdog() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	b.diskHangs, b.stopDiskWatchdog = make(chan struct{}), func() { cancel(); <-done }
+	b.stopDiskWatchdog = func() { cancel(); <-done }
 	go func() {
 		defer close(done)
 		if awaitHang(ctx, b.probeDisk) {
-			close(b.diskHangs)
+			b.failDisk(ErrDiskHangs)
 		}
 	}()
 }

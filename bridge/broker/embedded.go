@@ -148,7 +148,9 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
-	b.stopBlockSizing = b.startBlockSizing(o.MemoryLimit)
+	logger := &serverLogAdapter{log: o.Logger}
+	b.serverLog = logger
+	b.stopStoreScans = b.startStoreScans(o.MemoryLimit)
 	if err := checkPortLogins(opts, o); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
@@ -158,8 +160,6 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 			return err
 		}
 	}
-	logger := &serverLogAdapter{log: o.Logger}
-	b.serverLog = logger
 	b.srv.SetLoggerV2(logger, false, false, false)
 	if b.IsCluster() {
 		b.startDiskWatchdog()
@@ -278,8 +278,8 @@ func loginOption(opts *server.Options, username string) nats.Option {
 type serverLogAdapter struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
-	diskFailure  atomic.Pointer[error]        // the first error after which the server has given up a store
-	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
+	diskFailure  atomic.Pointer[error]         // the first error after which the server has given up a store
+	syncFailure  atomic.Pointer[fsync.Failure] // records when one of the server's own syncs fails; may be nil
 
 	loadedStreamCount atomic.Int64
 	hasNewWriteError  atomic.Bool // set when isWriteError is true, and cleared by Broker.findDiskFailure
@@ -318,18 +318,18 @@ func (l *serverLogAdapter) Warnf(format string, v ...any) {
 }
 
 // Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own
-// fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the
+// syncer. That cannot detect the failure itself, because the kernel reports a write error only to the
 // first caller of fsync. After a failed write, the server syncs the file and ignores the result.
 func (l *serverLogAdapter) Errorf(format string, v ...any) {
 	if strings.Contains(format, "our server was removed from the cluster") {
 		l.wasRemoved.Store(true)
 	}
-	syncer := l.syncer.Load()
+	syncFailure := l.syncFailure.Load()
 	for _, value := range v {
 		var pathErr *fs.PathError
 		err, _ := value.(error)
-		if syncer != nil && errors.As(err, &pathErr) && (pathErr.Op == "sync" || pathErr.Op == "write" && errors.Is(err, syscall.EIO)) {
-			syncer.RecordFailure(err)
+		if syncFailure != nil && errors.As(err, &pathErr) && (pathErr.Op == "sync" || pathErr.Op == "write" && errors.Is(err, syscall.EIO)) {
+			syncFailure.RecordFailure(err)
 		}
 		if isDiskFailure(format, err) {
 			l.diskFailure.CompareAndSwap(nil, &err)

@@ -55,26 +55,27 @@ func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
 	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.DataConn.isAwaitingResponses, b.lookupStreamKind); err != nil {
 		return err
 	}
-	log.syncer.Store(b.syncer)
+	log.syncFailure.Store(&b.syncer.Failure)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
 		b.DataConn.holdResponseUntilSynced = b.holdPubAckUntilSynced
-		if err := b.openJournal(); err != nil {
-			b.log.Warn("cannot create the journal; syncing each queue separately until the next start, which is slower", "err", err)
-		}
+		b.openJournal(fsync.JournalBytes, b.syncer.OpenJournal)
 	}
 	return nil
 }
 
-// openJournal starts the syncer's journal, unless it would take more than half of the room for new messages.
-func (b *Broker) openJournal() error {
-	freeBytes, totalBytes, err := diskSpace(b.disk.dir)
-	if err != nil {
-		return err
+// openJournal calls open to create a journal of size bytes, unless that would take more than half of the room for new
+// messages. The node also works without a journal, so openJournal only logs an error.
+func (b *Broker) openJournal(size int64, open func() error) {
+	freeBytes, totalBytes, err := diskSpace(b.storeDir)
+	if err == nil && freeBytes-reservedDiskBytes(totalBytes) < 2*size {
+		err = errors.New("the disk is almost full")
 	}
-	if freeBytes-reservedDiskBytes(totalBytes) < 2*fsync.JournalBytes {
-		return errors.New("the disk is almost full")
+	if err == nil {
+		err = open()
 	}
-	return b.syncer.OpenJournal()
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		b.log.Warn("cannot create the journal; syncing each queue separately until the next start, which is slower", "err", err)
+	}
 }
 
 // lookupStreamKind implements fsync.StreamLookupFunc.

@@ -31,6 +31,10 @@ func (b *Broker) SetDataFormat(state dataformat.State) error {
 		}
 	}
 	b.dataFormat.Store(&state)
+	// Before the server starts, an empty directory says nothing about the format of its cluster.
+	if state.Format == dataformat.Current && (b.srv != nil || b.hadStoredData) {
+		b.raftJournal.isAllowed.Store(true)
+	}
 	return nil
 }
 

@@ -28,7 +28,7 @@ func (s *Syncer) runBackgroundSync() {
 		select {
 		case <-ticker.C:
 			// Errors are ignored, because the next tick tries again. Syncer.Err reports permanent failures.
-			_ = s.saveJournalOffset()
+			_ = s.journal.saveOffset()
 			_ = s.syncChangedStreams(minTimeSinceRequestedSync)
 		case <-s.stop:
 			return

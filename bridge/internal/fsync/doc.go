@@ -14,6 +14,9 @@
 // rewrite_linux.go protects compacted blocks, and settings.go changed settings. After a crash, journal_replay.go
 // completes the blocks, and gaps.go examines them.
 //
+// A cluster node has no Syncer, because its Raft logs hold every confirmed change. A [LogSyncer] lets those logs share
+// the journal (log_syncer.go and raft_log.go).
+//
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.
 package fsync

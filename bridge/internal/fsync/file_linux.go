@@ -49,6 +49,16 @@ func readFromFile(path string, id fileID, data []byte, offset int64) bool {
 	return err == nil && n == len(data) && identify(fd, "") == id
 }
 
+// openFile opens path for reading if that is the file id, and otherwise returns nil. Reads do not change its inode.
+func openFile(path string, id fileID) *os.File {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOATIME, 0)
+	if err == nil && identifyFile(f) != id {
+		_ = f.Close() // Nothing was written.
+		return nil
+	}
+	return f
+}
+
 // IsOnRAMFileSystem reports whether dir is on a RAM file system, where syncing cannot make files durable.
 func IsOnRAMFileSystem(dir string) (bool, error) {
 	var s unix.Statfs_t

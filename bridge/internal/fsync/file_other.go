@@ -15,6 +15,7 @@ func identifyFile(*os.File) fileID { return fileID{} }
 func identifyPath(string) fileID   { return fileID{} }
 
 func readFromFile(string, fileID, []byte, int64) bool { return false }
+func openFile(string, fileID) *os.File                { return nil }
 
 // asyncSyncer is a no-op on this platform. See aio_linux.go.
 type asyncSyncer struct{}

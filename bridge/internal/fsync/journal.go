@@ -1,6 +1,7 @@
 package fsync
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -20,9 +21,9 @@ import (
 // The journal knows nothing about messages. It takes only appends to files that are already on disk, and ReplayJournal
 // only completes those writes, as the kernel could have done before the power failed.
 //
-// The first page of the file holds journalMagic and a batch that gives the random ID of the lap. Its content is an
-// offset (8 bytes) up to which the lap is known to be on disk. The batches of tails start at the second page. Numbers
-// are little-endian.
+// The first page of the file holds journalMagic and a batch that gives the ID of the lap. Its content is an offset (8
+// bytes) up to which the lap is known to be on disk. The batches of tails start at the second page. The first ID is
+// random, and later laps have higher ones. Numbers are little-endian.
 //
 //	batch: lap ID (8 bytes), length of the content (4), content, CRC-32C of all that (4)
 //	tail:  length of the path (4), length of the data (4), offset of the data (8), fileID (16), path, data
@@ -31,13 +32,15 @@ import (
 // block from another file of the same name, even in a copy of the store. A tail without data cancels the earlier tails
 // of its path.
 const (
-	// JournalBytes is the size of the journal.
+	// JournalBytes is the size of a journal file.
 	JournalBytes = 16 << 20
 	// journalPath is relative to the "jetstream" directory, so that no copy of the streams lacks the journal. It is
 	// inside an account, because the health check of nats-server takes each entry of "jetstream" for an account.
 	journalPath    = "$G/" + journalDirName + "/journal"
 	journalDirName = ".natstomp"
 	journalMagic   = "natstomp journal"
+	// secondJournalPath is the file that takes turns with journalPath on a cluster node. See LogSyncer.
+	secondJournalPath = journalPath + "-2"
 
 	pageBytes                                                    = 4096
 	lapIDBytes, batchHeaderBytes, checksumBytes, tailHeaderBytes = 8, 12, 4, 32
@@ -61,8 +64,10 @@ type fileID struct {
 type journal struct {
 	mu          sync.Mutex // guards all fields; lock it after any stream
 	dir         string     // the "jetstream" directory
-	file        *os.File   // nil unless the journal is open
-	lapID       [lapIDBytes]byte
+	path        string
+	file        *os.File // nil unless the journal is open
+	failure     *Failure
+	lapID       uint64
 	offset      int64             // where the next batch goes
 	savedOffset int64             // the offset in the first page
 	tails       []byte            // the tails that wait for commitJournal
@@ -73,17 +78,34 @@ type journal struct {
 
 // OpenJournal creates the journal with its full size, and starts to use it. ReplayJournal must have run before the
 // server started. After an error, and on platforms other than Linux, the Syncer works without a journal.
-func (s *Syncer) OpenJournal() (err error) {
-	if identifyPath(s.dir).createdAt == 0 {
+func (s *Syncer) OpenJournal() error {
+	if !canHaveJournal(s.dir) {
 		return nil
 	}
-	j, path := &s.journal, filepath.Join(s.dir, journalPath)
+	return s.journal.open(s.dir, journalPath, &s.Failure, newLapID())
+}
+
+// canHaveJournal reports whether the files in dir can be told from earlier ones of the same name.
+func canHaveJournal(dir string) bool { return identifyPath(dir).createdAt != 0 }
+
+// newLapID returns an ID that no message can imitate.
+func newLapID() uint64 {
+	var id [lapIDBytes]byte
+	_, _ = rand.Read(id[:]) // It never fails.
+	return binary.LittleEndian.Uint64(id[:])
+}
+
+// open creates the file at relativePath in dir with its full size, and starts the first lap.
+func (j *journal) open(dir, relativePath string, failure *Failure, lapID uint64) (err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+	j.dir = dir
+	j.path = filepath.Join(dir, relativePath)
+	j.failure = failure
+	if err := os.MkdirAll(filepath.Dir(j.path), 0o750); err != nil {
 		return err
 	}
-	if j.file, err = os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600); err != nil {
+	if j.file, err = os.OpenFile(j.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600); err != nil {
 		return err
 	}
 	// Written zeros, unlike allocated space, leave no metadata for later syncs to change. After larger writes, Linux
@@ -91,14 +113,15 @@ func (s *Syncer) OpenJournal() (err error) {
 	for page, size := make([]byte, pageBytes), 0; size < JournalBytes && err == nil; size += pageBytes {
 		_, err = j.file.Write(page)
 	}
-	if j.dir = s.dir; err == nil {
-		err = j.startLap()
+	if err == nil {
+		err = j.startLap(lapID)
 	}
 	if err == nil {
-		err = errors.Join(os.Rename(path+".new", path), syncJournalDirs(s.dir))
+		err = errors.Join(os.Rename(j.path+".new", j.path), syncJournalDirs(dir))
 	}
 	if err != nil {
-		err, j.file = errors.Join(err, j.file.Close(), os.RemoveAll(path+".new")), nil
+		err = errors.Join(err, j.file.Close(), os.RemoveAll(j.path+".new"))
+		j.file = nil
 	}
 	return err
 }
@@ -138,64 +161,95 @@ func (j *journal) cancelTails(path string, id fileID) {
 
 // appendTail returns j.tails with one more tail, and the data of that tail for the caller to fill.
 func (j *journal) appendTail(path string, id fileID, offset int64, length int) (tails, data []byte) {
-	path = path[len(j.dir)+1:]
-	tails = binary.LittleEndian.AppendUint32(j.tails, uint32(len(path)))
+	tails = append(appendTailHeader(j.tails, j.dir, path, id, offset, length), make([]byte, length)...)
+	return tails, tails[len(tails)-length:]
+}
+
+// appendTailHeader appends a tail without its data. path is below dir, the "jetstream" directory.
+func appendTailHeader(tails []byte, dir, path string, id fileID, offset int64, length int) []byte {
+	path = path[len(dir)+1:]
+	tails = binary.LittleEndian.AppendUint32(tails, uint32(len(path)))
 	tails = binary.LittleEndian.AppendUint32(tails, uint32(length))
 	tails = binary.LittleEndian.AppendUint64(tails, uint64(offset))
 	tails = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(tails, id.inode), uint64(id.createdAt))
-	tails = append(append(tails, path...), make([]byte, length)...)
-	return tails, tails[len(tails)-length:]
+	return append(tails, path...)
 }
 
 // appendBatch appends a batch with the given content to buffer.
 func (j *journal) appendBatch(buffer, content []byte) []byte {
 	start := len(buffer)
-	buffer = binary.LittleEndian.AppendUint32(append(buffer, j.lapID[:]...), uint32(len(content)))
+	buffer = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(buffer, j.lapID), uint32(len(content)))
 	buffer = append(buffer, content...)
 	return binary.LittleEndian.AppendUint32(buffer, crc32.Checksum(buffer[start:], checksumTable))
 }
 
 // commitJournal makes all tails durable, whichever goroutine has added them. A stream counts as synced only after that.
 func (s *Syncer) commitJournal() error {
-	if isFull, err := s.writeTails(); !isFull {
-		return err
+	isFull, err := s.journal.writeTails()
+	if !isFull {
+		return cmp.Or(err, s.Err())
 	}
 	s.checkpointMu.Lock()
 	defer s.checkpointMu.Unlock()
-	s.journal.mu.Lock()
-	defer s.journal.mu.Unlock()
-	err := s.checkpoint()
-	if err == nil {
-		err = s.journal.startLap()
-	}
-	return s.recordIfSyncError(err)
+	return s.recordIfSyncError(s.journal.restart())
+}
+
+// hasRoom reports whether a batch with tails of the given size fits into the current lap. Only the caller may write.
+func (j *journal) hasRoom(tailBytes int) bool {
+	return j.offset+int64(batchHeaderBytes+tailBytes+checksumBytes) <= JournalBytes
 }
 
 // writeTails writes the waiting tails as one batch, unless the journal has no room for them.
-func (s *Syncer) writeTails() (isFull bool, err error) {
-	j := &s.journal
+func (j *journal) writeTails() (isFull bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := s.Err(); err != nil || len(j.tails) == 0 {
-		return false, err
+	if len(j.tails) == 0 || j.failure.Err() != nil {
+		return false, nil
 	}
-	if j.batch = j.appendBatch(j.batch[:0], j.tails); j.offset+int64(len(j.batch)) > JournalBytes {
+	if !j.hasRoom(len(j.tails)) {
 		return true, nil
 	}
-	err = j.write(j.batch, j.offset)
-	j.offset, j.tails = j.offset+int64(len(j.batch)), j.tails[:0]
-	return false, s.recordIfSyncError(err)
+	err = j.writeBatch(j.tails)
+	j.tails = j.tails[:0]
+	return false, err
 }
 
-// saveJournalOffset notes the end of the lap in the first page, so that ReplayJournal notices if batches are missing.
-func (s *Syncer) saveJournalOffset() error {
-	j := &s.journal
+// writeRound writes tails that the caller has collected, and for which there is room. blocks has their files by path,
+// or the zero fileID if the last tail of a path cancels the others.
+func (j *journal) writeRound(tails []byte, blocks map[string]fileID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.file == nil || j.savedOffset == j.offset || s.Err() != nil {
+	if j.file == nil {
+		return ErrStopped
+	}
+	if j.failure.Err() != nil {
 		return nil
 	}
-	return s.recordIfSyncError(j.writeFirstPage())
+	for path, id := range blocks {
+		if id == (fileID{}) {
+			delete(j.blocks, path)
+		} else {
+			j.blocks[path] = id
+		}
+	}
+	return j.writeBatch(tails)
+}
+
+func (j *journal) writeBatch(tails []byte) error {
+	j.batch = j.appendBatch(j.batch[:0], tails)
+	err := j.write(j.batch, j.offset)
+	j.offset += int64(len(j.batch))
+	return j.failure.recordIfSyncError(err)
+}
+
+// saveOffset notes the end of the lap in the first page, so that ReplayJournal notices if batches are missing.
+func (j *journal) saveOffset() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.file == nil || j.savedOffset == j.offset || j.failure.Err() != nil {
+		return nil
+	}
+	return j.failure.recordIfSyncError(j.writeFirstPage())
 }
 
 func (j *journal) writeFirstPage() error {
@@ -211,17 +265,28 @@ func (j *journal) write(data []byte, offset int64) error {
 	return syncData(j.file)
 }
 
+// restart runs a checkpoint, and then starts a new lap.
+func (j *journal) restart() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err := j.checkpoint(); err != nil {
+		return err
+	}
+	return j.startLap(j.lapID + 2) // The ID between them belongs to the other file, if there is one.
+}
+
 // startLap discards all tails.
-func (j *journal) startLap() error {
-	_, _ = rand.Read(j.lapID[:]) // It never fails.
-	j.offset, j.tails, j.blocks = pageBytes, j.tails[:0], make(map[string]fileID)
+func (j *journal) startLap(id uint64) error {
+	j.lapID = id
+	j.offset = pageBytes
+	j.tails = j.tails[:0]
+	j.blocks = make(map[string]fileID)
 	return j.writeFirstPage()
 }
 
 // checkpoint syncs the blocks that have tails. If it succeeds, the tails are no longer needed. The caller must hold
-// s.journal.mu, and no other sync may be running.
-func (s *Syncer) checkpoint() error {
-	j := &s.journal
+// j.mu, and the errors of all other syncs of these blocks must have been recorded.
+func (j *journal) checkpoint() error {
 	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(j.blocks))); err != nil {
 		return err
 	}
@@ -235,7 +300,7 @@ func (s *Syncer) checkpoint() error {
 	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(changedDirs))); err != nil {
 		return err
 	}
-	return s.Err() // An earlier sync of one of the blocks may have received the kernel's only report of an error.
+	return j.failure.Err() // An earlier sync of one of the blocks may have received the kernel's only report of an error.
 }
 
 // syncPaths syncs files and directories fully. It skips those that do not exist.
@@ -258,20 +323,20 @@ func (a *asyncSyncer) syncPaths(paths []string) error {
 	return nil
 }
 
-// closeJournal removes the journal after a checkpoint. If any sync has failed, the file stays for ReplayJournal.
-func (s *Syncer) closeJournal() error {
-	j := &s.journal
+// close removes the journal after a checkpoint. If any sync has failed, the file stays for ReplayJournal.
+func (j *journal) close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.file == nil {
 		return nil
 	}
 	defer j.asyncSyncer.close()
-	err := errors.Join(s.recordIfSyncError(s.checkpoint()), j.file.Close())
-	if j.file = nil; err != nil {
+	err := errors.Join(j.failure.recordIfSyncError(j.checkpoint()), j.file.Close())
+	j.file = nil
+	if err != nil {
 		return err
 	}
-	return removeJournal(filepath.Join(s.dir, journalPath))
+	return removeJournal(j.path)
 }
 
 func removeJournal(path string) error {

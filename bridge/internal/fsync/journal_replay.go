@@ -2,6 +2,7 @@ package fsync
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -10,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // DamagedJournalPath is where ReplayJournal moves a damaged journal, relative to the "jetstream" directory.
@@ -21,7 +23,7 @@ const DamagedJournalPath = journalPath + ".damaged"
 //
 // Of a damaged journal, it replays the intact batches. The caller must report the file at DamagedJournalPath.
 func ReplayJournal(dir string, log *slog.Logger) error {
-	return errors.Join(replayJournalFile(dir, filepath.Join(dir, journalPath), log), replayFormerJournal(dir, log))
+	return errors.Join(replayFiles(dir, log, filepath.Join(dir, journalPath), filepath.Join(dir, secondJournalPath)), replayFormerJournal(dir, log))
 }
 
 // replayFormerJournal replays and removes the journal of an earlier build, whose directory is directly in dir. The
@@ -31,7 +33,7 @@ func replayFormerJournal(dir string, log *slog.Logger) error {
 	if _, err := os.Stat(formerDir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := replayJournalFile(dir, filepath.Join(formerDir, filepath.Base(journalPath)), log); err != nil {
+	if err := replayFiles(dir, log, filepath.Join(formerDir, filepath.Base(journalPath))); err != nil {
 		return err
 	}
 	err := keepDamagedJournal(dir, filepath.Join(formerDir, filepath.Base(DamagedJournalPath)))
@@ -53,28 +55,80 @@ func keepDamagedJournal(dir, path string) error {
 	return errors.Join(syncJournalDirs(dir), SyncDir(filepath.Dir(path)))
 }
 
-func replayJournalFile(dir, path string, log *slog.Logger) error {
-	content, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
+// replayFiles replays those of the journal files that exist, and removes them.
+func replayFiles(dir string, log *slog.Logger, paths ...string) error {
+	laps, err := readLaps(paths)
+	if err != nil || len(laps) == 0 {
 		return err
 	}
+	if err := completeBlocks(dir, mergeLaps(laps), log); err != nil {
+		return err
+	}
+	for _, lap := range laps { // The older lap must not outlast the one that cancels its tails.
+		if lap.isDamaged {
+			err = keepDamagedJournal(dir, lap.path)
+		} else {
+			err = removeJournal(lap.path)
+		}
+		if err != nil {
+			return err
+		}
+		if lap.hasTornWrite && !lap.isDamaged {
+			log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", lap.path)
+		}
+	}
+	return nil
+}
+
+// readLaps returns the content of the journal files that exist, oldest first.
+func readLaps(paths []string) (laps []journalLap, _ error) {
+	for _, path := range paths {
+		content, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		lap := parseJournal(content)
+		lap.path = path
+		laps = append(laps, lap)
+	}
+	slices.SortFunc(laps, func(a, b journalLap) int { return cmp.Compare(int64(a.id-b.id), 0) }) // IDs can wrap around.
+	return laps, nil
+}
+
+// mergeLaps returns the tails that no later one has canceled, by path and oldest first.
+func mergeLaps(laps []journalLap) map[string][]tail {
+	tailsByPath := make(map[string][]tail)
+	for _, lap := range laps {
+		for _, path := range lap.canceledPaths {
+			delete(tailsByPath, path)
+		}
+		for path, tails := range lap.tailsByPath {
+			tailsByPath[path] = append(tailsByPath[path], tails...)
+		}
+	}
+	return tailsByPath
+}
+
+// completeBlocks writes the tails to their blocks, and syncs the blocks.
+func completeBlocks(dir string, tailsByPath map[string][]tail, log *slog.Logger) error {
 	var (
-		lap            = parseJournal(content)
 		blockPaths     []string
 		completedCount int
 		syncer         asyncSyncer
 	)
 	defer syncer.close()
-	for relativePath, tails := range lap.tailsByPath {
+	for relativePath, tails := range tailsByPath {
 		blockPath := filepath.Join(dir, relativePath)
 		wasIncomplete, err := completeBlock(blockPath, tails, log)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // JetStream removes a block when its messages are consumed.
 			return err
 		}
 		// If only the process has crashed, a complete or a replaced block may not be on disk yet.
-		if blockPaths = append(blockPaths, blockPath, filepath.Dir(blockPath)); wasIncomplete {
+		blockPaths = append(blockPaths, blockPath, filepath.Dir(blockPath))
+		if wasIncomplete {
 			completedCount++
 		}
 	}
@@ -82,13 +136,7 @@ func replayJournalFile(dir, path string, log *slog.Logger) error {
 		return err
 	}
 	log.Info("replayed the journal", "completed_files", completedCount)
-	if lap.isDamaged {
-		return keepDamagedJournal(dir, path)
-	}
-	if lap.hasTornWrite {
-		log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", path)
-	}
-	return removeJournal(path)
+	return nil
 }
 
 // tail is data, including its anchor, that belongs at an offset in a block.
@@ -98,9 +146,12 @@ type tail struct {
 	data   []byte
 }
 
-// journalLap is the content of a journal.
+// journalLap is the content of a journal file.
 type journalLap struct {
-	tailsByPath map[string][]tail // oldest first
+	path          string
+	id            uint64
+	tailsByPath   map[string][]tail // oldest first
+	canceledPaths []string          // these also lose their tails in an earlier lap
 	// A batch is written only when the previous one is on disk, so a power cut can tear only the last. No RECEIPT
 	// depends on such a batch. An invalid batch anywhere else, or before the offset in the first page, is damage.
 	hasTornWrite, isDamaged bool
@@ -118,6 +169,7 @@ func parseJournal(content []byte) journalLap {
 	} else {
 		lap.isDamaged, lapID = true, rest[:lapIDBytes]
 	}
+	lap.id = binary.LittleEndian.Uint64(lapID)
 	for {
 		start := bytes.Index(rest, lapID)
 		if start < 0 {
@@ -159,6 +211,7 @@ func (lap *journalLap) addTails(tails []byte) bool {
 			return false
 		case end == pathEnd:
 			delete(lap.tailsByPath, path)
+			lap.canceledPaths = append(lap.canceledPaths, path)
 		default:
 			id := fileID{binary.LittleEndian.Uint64(tails[16:]), int64(binary.LittleEndian.Uint64(tails[24:]))}
 			lap.tailsByPath[path] = append(lap.tailsByPath[path], tail{id, int64(binary.LittleEndian.Uint64(tails[8:])), tails[pathEnd:end]})

@@ -3,7 +3,6 @@ package fsync
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -40,24 +39,18 @@ const (
 // file while the Syncer has it open.
 const SupportedOnThisOS = runtime.GOOS != "windows"
 
-var (
-	// ErrSyncFailed means that a sync has failed. The error is permanent: the kernel reports a failure only once and
-	// may discard the data, so a later successful sync does not prove that the data was written. Only a restart, after
-	// DropPageCache, shows which data is on disk.
-	ErrSyncFailed = errors.New("disk sync failed")
-	// ErrStopped is returned after the Syncer has been stopped.
-	ErrStopped = errors.New("stopped")
-)
+// ErrStopped is returned after the Syncer has been stopped.
+var ErrStopped = errors.New("stopped")
 
 // Syncer syncs the streams of a JetStream store to disk. It groups the calls of NotifyWhenSynced into rounds. A round
 // syncs each requested stream once, however many callers are waiting for it. A Syncer is safe for concurrent use.
 type Syncer struct {
+	Failure
 	dir string
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted.
 	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
 	lookupStream       StreamLookupFunc
-	firstErr           atomic.Pointer[error]
 	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
 	journal            journal
 	// checkpointMu is held for reading from the start of a stream's sync until its error is recorded, and for writing
@@ -108,22 +101,6 @@ func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookup
 	s.wg.Go(s.runGroupCommits)
 	s.wg.Go(s.runBackgroundSync)
 	return s
-}
-
-// Err returns nil until a sync fails. From then on it returns an error that wraps ErrSyncFailed.
-func (s *Syncer) Err() error {
-	if err := s.firstErr.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// RecordFailure records that a sync of the store has failed. Call it when the NATS server reports that one of its own
-// syncs has failed. The kernel reports a write error only to the first caller of fsync, so the Syncer would not see
-// that error itself.
-func (s *Syncer) RecordFailure(err error) {
-	err = fmt.Errorf("%w: %w", ErrSyncFailed, err)
-	s.firstErr.CompareAndSwap(nil, &err)
 }
 
 // NotifyWhenSynced calls done when the named stream is on disk. That includes all messages that JetStream acknowledged
@@ -356,15 +333,6 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	return s.recordIfSyncError(err)
 }
 
-// recordIfSyncError makes a syncError permanent, and returns the error for the caller to report.
-func (s *Syncer) recordIfSyncError(err error) error {
-	if isSyncError(err) {
-		s.RecordFailure(err)
-		return s.Err()
-	}
-	return err
-}
-
 // Stop syncs the whole store, including consumer state, and stops the Syncer. Call it after the server has stopped. An
 // error means that some data may not be on disk.
 func (s *Syncer) Stop() error {
@@ -377,7 +345,7 @@ func (s *Syncer) Stop() error {
 	s.backgroundMu.Lock()
 	defer s.backgroundMu.Unlock()
 	defer s.watcher.close()
-	if err := errors.Join(s.closeJournal(), s.listStreams()); err != nil {
+	if err := errors.Join(s.journal.close(), s.listStreams()); err != nil {
 		return err
 	}
 	// The watcher does not cover consumer state, so the idle streams are included.

@@ -1,6 +1,10 @@
 package natsfields
 
-import "context"
+import (
+	"context"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
 
 // findPosition returns the store of a consumer's position, or nil if the stream has no such consumer on disk.
 func (s Store) findPosition(consumer string) *consumerFileStore {
@@ -26,7 +30,7 @@ func (s Store) SavePosition(ctx context.Context, consumer string) error {
 	stopped := *positionStopped.in(position)
 	positionMu.in(position).Unlock()
 	// The channel holds one request. The third fits when the writer has finished the first and taken the second.
-	for i := 0; i < 3 && stopped != nil; i++ {
+	for i := 0; i < 3 && stopped != nil && requests != nil; i++ {
 		select {
 		case requests <- struct{}{}:
 		case <-stopped:
@@ -35,4 +39,27 @@ func (s Store) SavePosition(ctx context.Context, consumer string) error {
 		}
 	}
 	return nil
+}
+
+// StopSavingPosition keeps a replicated consumer from rewriting its position file after each change, which its Raft log
+// holds too. It does nothing if there is no such consumer, and does not wait for a stream or consumer that is locked.
+func StopSavingPosition(srv *server.Server, streamName, consumerName string) {
+	s := findStream(srv, streamName)
+	if s == nil || !streamMu.in(s).TryRLock() {
+		return
+	}
+	// The store lists a new consumer earlier than the stream does, and then reads positionRequests without a lock.
+	c := (*streamConsumers.in(s))[consumerName]
+	streamMu.in(s).RUnlock()
+	if c == nil || !consumerMu.in(c).TryRLock() {
+		return
+	}
+	defer consumerMu.in(c).RUnlock()
+	position := as[consumerFileStore](*consumerStore.in(c))
+	if position == nil || *consumerNode.in(c) == nil {
+		return
+	}
+	positionMu.in(position).Lock()
+	defer positionMu.in(position).Unlock()
+	*positionRequests.in(position) = nil
 }

@@ -2,6 +2,8 @@ package natsfields
 
 import (
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -13,6 +15,7 @@ type (
 	consumer          struct{ _ byte }
 	raft              struct{ _ byte }
 	fileStore         struct{ _ byte }
+	msgBlock          struct{ _ byte }
 	consumerFileStore struct{ _ byte }
 )
 
@@ -32,14 +35,17 @@ var (
 	streamMu        = declare[stream, sync.RWMutex]("mu")
 	streamConsumers = declare[stream, map[string]*consumer]("consumers")
 
-	consumerMu   = declare[consumer, sync.RWMutex]("mu")
-	consumerNode = declare[consumer, server.RaftNode]("node")
+	consumerMu    = declare[consumer, sync.RWMutex]("mu")
+	consumerNode  = declare[consumer, server.RaftNode]("node")
+	consumerStore = declare[consumer, server.ConsumerStore]("store")
 
 	storeMu         = declare[fileStore, sync.RWMutex]("mu")
 	storeInfo       = declare[fileStore, server.FileStreamInfo]("cfg")
 	storeConfig     = declare[fileStore, server.FileStoreConfig]("fcfg")
 	storeState      = declare[fileStore, server.StreamState]("state")
 	storeCallback   = declare[fileStore, server.StorageUpdateHandler]("scb")
+	storeBlocks     = declare[fileStore, []*msgBlock]("blks")
+	storeSyncTimer  = declare[fileStore, *time.Timer]("syncTmr")
 	storeWriteError = declare[fileStore, error]("werr")
 
 	storeConsumersMu = declare[fileStore, sync.RWMutex]("cmu")
@@ -55,6 +61,12 @@ var (
 	streamStore  = declare[stream, server.StreamStore]("store")
 	raftLog      = declare[raft, server.WAL]("wal")
 	positionName = declare[consumerFileStore, string]("name")
+)
+
+// These fields need no lock.
+var (
+	storeSyncsAlways  = declare[fileStore, atomic.Bool]("syncAlways")
+	storeSyncsOnFlush = declare[fileStore, atomic.Bool]("syncOnFlush")
 )
 
 // A message belongs to the caller that has loaded it.

@@ -2,7 +2,6 @@ package natsfields
 
 import (
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -13,15 +12,7 @@ import (
 
 func startServer(t *testing.T) (*server.Server, jetstream.JetStream) {
 	t.Helper()
-	srv, err := server.NewServer(&server.Options{JetStream: true, StoreDir: natstest.StoreDir(t), DontListen: true, NoSigs: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv.Start()
-	t.Cleanup(srv.Shutdown)
-	if !srv.ReadyForConnections(time.Minute) {
-		t.Fatal("the server is not ready")
-	}
+	srv := natstest.Start(t, &server.Options{JetStream: true, StoreDir: natstest.StoreDir(t), DontListen: true})
 	_, js := natstest.Connect(t, "", nats.InProcessServer(srv))
 	return srv, js
 }

@@ -23,8 +23,9 @@ const (
 	fileListPath = "jetstream/natstomp-files.json"
 	// lossFile exists in the data directory of a cluster node that lacks messages, and describes them.
 	lossFile = "natstomp-loss"
-	// maxUnsyncedAge is the age at which a change of a file has certainly been synced.
-	maxUnsyncedAge = time.Minute
+	// maxUnsyncedAge is the age at which a change of a file has certainly been synced, or is in the journal. The
+	// queues of a cluster node are synced at least once a minute.
+	maxUnsyncedAge = 3 * time.Minute
 )
 
 // SaveFileList records the files in the data directory dir for FindDamage. Call it after the NATS server has stopped

@@ -414,6 +414,7 @@ func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr er
 		defer b.stopDiskWatchdog()
 	}
 	if b.IsCluster() {
+		b.stopGreetings()
 		b.SystemConn.Close()
 		b.cluster.barrierConn.Close()
 	}

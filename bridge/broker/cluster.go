@@ -49,7 +49,8 @@ type embeddedCluster struct {
 	options *server.Options
 	// members is set before Start returns. savedAddresses is the content of the data directory's list of members.
 	members        atomic.Pointer[Members]
-	savedAddresses map[string]string
+	savedAddresses atomic.Pointer[map[string]string]
+	identity       *identity
 	// barrierConn responds to the barriers of all nodes.
 	barrierConn *nats.Conn
 	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
@@ -90,7 +91,9 @@ func (b *Broker) reachableNodes() map[string]string {
 	names := make(map[string]string)
 	routes, _ := b.srv.Routez(nil) // Routez never returns an error.
 	for _, route := range routes.Routes {
-		names[route.RemoteID] = route.RemoteName
+		if route.NumSubs > 0 { // The server lists a route that it has dialed before the other side accepts it.
+			names[route.RemoteID] = route.RemoteName
+		}
 	}
 	return names
 }
@@ -201,7 +204,7 @@ func (b *Broker) connectCluster(opts *server.Options) (err error) {
 		return fmt.Errorf("connecting to the embedded NATS server (barrier connection): %w", err)
 	}
 	_, err = b.SystemConn.Subscribe(diskAlarmSubject, b.cluster.handleDiskAlarm)
-	return errors.Join(err, respondToBarriers(b.cluster.barrierConn), b.startGapChecks())
+	return errors.Join(err, respondToBarriers(b.cluster.barrierConn), b.startGapChecks(), b.startGreetings())
 }
 
 // HandOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for

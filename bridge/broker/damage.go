@@ -155,6 +155,9 @@ func (b *Broker) checkFailure() error {
 	if b.serverLog.wasRemoved.Load() {
 		return errors.Join(nodestore.ErrRemoved, nodestore.RecordRemoval(b.storeDir))
 	}
+	if b.IsCluster() && b.cluster.identity.failure.Load() != nil {
+		return *b.cluster.identity.failure.Load()
+	}
 	if b.IsCluster() && b.cluster.loss.Load() != nil {
 		return *b.cluster.loss.Load()
 	}

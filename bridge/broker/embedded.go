@@ -162,6 +162,9 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	}
 	b.srv.SetLoggerV2(logger, false, false, false)
 	if b.IsCluster() {
+		if err := b.greetBeforeStart(ctx); err != nil {
+			return err
+		}
 		b.startDiskWatchdog()
 		b.holdUncheckedReplicas()
 	}

@@ -74,7 +74,10 @@ func (b *Broker) updateMembers(reachableNames []string) {
 			return !slices.ContainsFunc(m.IDs, func(id string) bool { return g.Peers[id].Name == name })
 		})
 	}
-	const advice = "check the addresses, the firewall, cluster.token and cluster.tls"
+	advice := "check the addresses, the firewall, cluster.token and cluster.tls"
+	if refusal := b.cluster.identity.currentRefusal(); refusal != nil {
+		advice += "; " + refusal.Error()
+	}
 	switch {
 	case g.Size >= unreachableSize:
 		m.Size = config.MinClusterSize
@@ -91,22 +94,26 @@ func (b *Broker) updateMembers(reachableNames []string) {
 }
 
 // prepareMembership tells the server where the other nodes are, and whether this node may found a cluster.
-func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) (err error) {
+func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) error {
 	c := b.cluster
-	if c.savedAddresses, err = nodestore.MemberAddresses(b.storeDir); err != nil {
+	if err := b.loadIdentity(opts); err != nil {
 		return err
 	}
-	for _, address := range c.savedAddresses {
+	for _, address := range *c.savedAddresses.Load() {
 		if !slices.ContainsFunc(opts.Routes, func(route *url.URL) bool { return strings.EqualFold(route.Host, address) }) {
 			opts.Routes = append(opts.Routes, routeURL(c.cfg, address))
 		}
 	}
 	ownRoute := findOwnRoute(ctx, c.cfg)
-	if ownRoute == "" || len(c.cfg.Routes) < config.MinClusterSize || len(c.savedAddresses) > 0 {
+	if ownRoute == "" || len(c.cfg.Routes) < config.MinClusterSize || c.hasBeenMember() || c.identity.saved.ClusterID != "" {
 		preventFounding(opts)
 	}
 	opts.Tags.Add(NodeTag(c.nodeName))
 	c.address, c.options = cmp.Or(c.cfg.Advertise, ownRoute, c.cfg.Listen), opts
+	// The other nodes would tell each other to dial the source address of this node's connections.
+	if listenHost, _, _ := net.SplitHostPort(c.cfg.Listen); !isAnyHost(listenHost) {
+		opts.Cluster.Advertise = c.address
+	}
 	return nil
 }
 
@@ -160,6 +167,7 @@ func (b *Broker) ClusterAddress() string { return b.cluster.address }
 func (b *Broker) SaveMembers(addressByName map[string]string) error {
 	routes, _ := b.srv.Routez(nil) // Routez never returns an error.
 	addresses := map[string]string{}
+	savedAddresses := *b.cluster.savedAddresses.Load()
 	for name, address := range addressByName {
 		host, port, _ := net.SplitHostPort(address)
 		i := slices.IndexFunc(routes.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name })
@@ -168,24 +176,24 @@ func (b *Broker) SaveMembers(addressByName map[string]string) error {
 		}
 		if !isAnyHost(host) {
 			addresses[name] = net.JoinHostPort(host, port)
-		} else if saved := b.cluster.savedAddresses[name]; saved != "" {
+		} else if saved := savedAddresses[name]; saved != "" {
 			addresses[name] = saved
 		}
 	}
-	if maps.Equal(addresses, b.cluster.savedAddresses) {
+	if maps.Equal(addresses, savedAddresses) {
 		return nil
 	}
 	err := nodestore.SaveMemberAddresses(b.storeDir, addresses)
 	if err == nil {
-		b.cluster.savedAddresses = addresses
+		b.cluster.savedAddresses.Store(&addresses)
 	}
 	return err
 }
 
 // FailAsRemoved makes the node fail for good, because it was removed while it could not hear of that. It has no effect
-// on a new node, which may have the name of a removed one. It must not be called concurrently with SaveMembers.
+// on a new node, which may have the name of a removed one.
 func (b *Broker) FailAsRemoved() {
-	if len(b.cluster.savedAddresses) > 0 {
+	if b.cluster.hasBeenMember() {
 		b.serverLog.wasRemoved.Store(true)
 	}
 }

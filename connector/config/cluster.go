@@ -14,7 +14,7 @@ type Cluster struct {
 	Listen string `yaml:"listen"`
 	// Routes lists the host:port of cluster.listen on other nodes. For a new cluster, list all its nodes on every node,
 	// including the node itself. To join a running cluster, one of its nodes is enough. A member also remembers the
-	// addresses of the other members. Default none.
+	// addresses of the other members, until this setting changes. Default none.
 	Routes []string `yaml:"routes"`
 	// Token is the password with which the nodes log in to each other. It must be the same on every node. A token or
 	// cluster.tls is required if cluster.listen is not a loopback address, and if clients have to log in. If it has at
@@ -26,9 +26,10 @@ type Cluster struct {
 	// a new node is named after its host, followed by the port of cluster.listen unless that port is 6222. Default
 	// empty.
 	Name string `yaml:"name"`
-	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
-	// example behind network address translation. Set it too on a node that joins with a certificate for a host name.
-	// Default empty.
+	// Advertise is the host:port at which the other nodes reach this node. If it is empty, they use the address of
+	// cluster.listen, or the address from which this node connects if it listens on all addresses. Set it if that is
+	// wrong, for example behind network address translation, and on a node that joins with a certificate for a host
+	// name. Default empty.
 	Advertise string `yaml:"advertise"`
 	// AllowDamagedData starts the node even if its data directory has a damaged file. The messages in that file can
 	// then be lost on all nodes, so use it only if no other node has a good copy. Default false.

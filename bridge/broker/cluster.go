@@ -57,6 +57,10 @@ type embeddedCluster struct {
 	handedOver     chan struct{}
 	handedOverOnce sync.Once
 	lameDuckWG     sync.WaitGroup // tracks the goroutine that HandOverLeadership starts, which ends with the server
+	isHandingOver  atomic.Bool
+	// diskStalls has the results of the disk watchdog, and yielding is the state of YieldLeaders.
+	diskStalls stallHistory
+	yielding   yieldingMembers
 	// diskAlarm is the most recent report of a node whose disk is full, or nil.
 	diskAlarm atomic.Pointer[diskAlarm]
 	// wasCompared and loss are set by RecordComparison.
@@ -217,6 +221,7 @@ func (b *Broker) HandOverLeadership() {
 	if !b.IsCluster() || b.checkMajority() != nil {
 		return
 	}
+	b.cluster.isHandingOver.Store(true)
 	b.cluster.lameDuckWG.Go(b.srv.LameDuckShutdown)
 	timer := time.NewTimer(handoverTimeout)
 	defer timer.Stop()

@@ -2,7 +2,13 @@
 
 package broker
 
-import "math"
+import (
+	"math"
+	"os"
+)
+
+// syncWriteFlag makes the writes to a file synchronous.
+const syncWriteFlag = os.O_SYNC
 
 // diskSpace reports unlimited space, because it is not implemented for this platform.
 func diskSpace(string) (freeBytes, totalBytes int64, err error) {

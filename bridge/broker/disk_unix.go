@@ -8,6 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// syncWriteFlag makes the writes to a file synchronous. Unlike O_SYNC, it does not also write the file's timestamps.
+const syncWriteFlag = unix.O_DSYNC
+
 // diskSpace returns the bytes available to this process on the disk that holds dir, and the disk's total size. It
 // returns an error if dir is not writable.
 func diskSpace(dir string) (freeBytes, totalBytes int64, err error) {

@@ -29,6 +29,15 @@ groups:
           description: "The node does not reach a majority of the cluster, so it cannot store or deliver messages. Run 'natstomp cluster status' to see which nodes are down."
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompnoquorum
 
+      - alert: NatstompStreamsStopped
+        expr: max by (job) (natstomp_warnings{kind="stopped_streams"}) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Queues of the cluster have no leader"
+          description: "Some queues or features have stopped. Run 'natstomp cluster status' to see which, and start the nodes that are down."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompstreamsstopped
+
       - alert: NatstompCannotStore
         expr: natstomp_store_alarm == 1
         for: 1m
@@ -121,7 +130,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdiskfilling
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate|durable_store_full|memory_exhausted"} > 0
+        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|stopped_streams|missing_node|lagging_replicas|expiring_certificate|durable_store_full|memory_exhausted"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -133,10 +133,8 @@ func (s *Status) findDifferentReplicas() {
 }
 
 // findDifferentSettings adds a warning for each node whose settings differ from those of most nodes. It ignores a
-// setting that one of the two nodes does not know, because it runs another version.
+// setting that one of the two nodes does not know, because it runs another version. reports is sorted by name.
 func (s *Status) findDifferentSettings(reports []*report) {
-	reports = slices.DeleteFunc(slices.Clone(reports), func(r *report) bool { return !r.isUp() })
-	slices.SortFunc(reports, func(a, b *report) int { return strings.Compare(a.Name, b.Name) })
 	var usual *report
 	maxCount := 0
 	for _, r := range reports {
@@ -158,11 +156,8 @@ func (s *Status) findDifferentSettings(reports []*report) {
 			}
 		}
 		if slices.Sort(names); len(names) > 0 {
-			s.Warnings = append(s.Warnings, Problem{
-				Text: fmt.Sprintf("node %s differs from node %s in %s; give all nodes the same configuration, users file and policy",
-					r.Name, usual.Name, strings.Join(names, ", ")),
-				id: problemID{warning.DifferentSettings, r.Name}, isTransient: true,
-			})
+			s.addWarning(warning.DifferentSettings, r.Name, "node %s differs from node %s in %s; "+
+				"give all nodes the same configuration, users file and policy", r.Name, usual.Name, strings.Join(names, ", "))
 		}
 	}
 }

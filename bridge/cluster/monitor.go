@@ -40,8 +40,18 @@ type report struct {
 	// DigestBySetting is the result of MonitorConfig.SettingDigests.
 	DigestBySetting map[string]string `json:"settings"`
 
+	// Older versions lack the remaining fields.
+
+	SentAt time.Time   `json:"sent_at"`
+	Disk   *diskReport `json:"disk"`
+	// LinkByName has an entry for each other node whose reports arrive directly.
+	LinkByName map[string]link `json:"links"`
+	// Relayed holds the reports of the nodes that this node hears, but another one does not.
+	Relayed []report `json:"relayed,omitempty"`
+
 	receivedAt  time.Time
 	missedCount int
+	isRelayed   bool // the report has come through another node
 }
 
 func (r *report) isUp() bool { return !r.IsStopped && r.missedCount <= maxMissedReports }
@@ -84,11 +94,13 @@ type Monitor struct {
 	// leave passes a request to leaveOnRequest, which then sets isLeaving.
 	leave     chan Removal
 	isLeaving atomic.Bool
+	progress  progressCheck
 
 	mu           sync.Mutex
 	reportByName map[string]*report // guarded by mu; the latest report of each node, including this one
 	store        Store              // guarded by mu; the latest result of watchStore
 	samples      sampleHistory      // guarded by mu
+	disk         diskJudge          // guarded by mu
 }
 
 // NewMonitor returns a Monitor. Call Start before using it.
@@ -112,6 +124,7 @@ func (m *Monitor) Start() error {
 	m.wg.Go(func() { m.run(ctx) })
 	m.wg.Go(func() { m.watchStore(ctx) })
 	m.wg.Go(func() { m.leaveOnRequest(ctx) })
+	m.wg.Go(func() { m.yieldWhileSlow(ctx) })
 	return nil
 }
 
@@ -180,15 +193,21 @@ func (m *Monitor) publishReport(isStopped bool) {
 		Name: m.cfg.Broker.NodeName(), IsStopped: isStopped, Process: m.cfg.DescribeProcess(), Meta: m.inspectMetaGroup(),
 		IsLeaving: m.isLeaving.Load(), Address: m.cfg.Broker.ClusterAddress(), DigestBySetting: m.cfg.SettingDigests(), receivedAt: time.Now(),
 	}
+	totalStalls, longestStall := m.cfg.Broker.DiskStalls()
 	m.mu.Lock()
 	r.Store = m.store
+	r.Disk = m.disk.judge(totalStalls, longestStall, r.Name, m.reportByName)
 	for id, name := range r.Meta.NameByPeerID {
 		if name == "" { // Keep the name of a node that is down known while the other nodes restart in turn.
 			r.Meta.NameByPeerID[id] = nameOfPeer(slices.Collect(maps.Values(m.reportByName)), id)
 		}
 	}
+	var relayed []report
+	r.LinkByName, relayed = describeLinks(r.Name, m.reportByName)
 	m.reportByName[r.Name] = new(r)
 	m.mu.Unlock()
+	r.Relayed = relayed
+	r.SentAt = time.Now()
 	m.publish(reportSubject, r)
 }
 
@@ -211,12 +230,14 @@ func (m *Monitor) handleReport(msg *nats.Msg) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if previous := m.reportByName[r.Name]; previous == nil || !previous.isUp() {
+	if previous := m.reportByName[r.Name]; previous == nil || !previous.isUp() || previous.isRelayed {
 		signal(m.reportSoon)
 	}
 	if previous := m.reportByName[r.Name]; previous != nil && !previous.Process.StartedAt.Equal(r.Process.StartedAt) {
 		delete(m.samples, r.Name) // The node may have new data.
 	}
+	saveRelayed(m.cfg.Broker.NodeName(), m.reportByName, r.Relayed)
+	r.Relayed = nil
 	m.reportByName[r.Name] = r
 }
 
@@ -251,6 +272,7 @@ func (m *Monitor) raiseWarnings(previousSince map[problemID]time.Time) map[probl
 	since := map[problemID]time.Time{}
 	textsByKind := map[warning.Kind]map[string]string{
 		warning.NoQuorum: {}, warning.MissingNode: {}, warning.LaggingReplicas: {}, warning.DifferentReplicas: {}, warning.DifferentSettings: {},
+		warning.MissingLink: {}, warning.StoppedStreams: {}, warning.WrongClock: {}, warning.SlowDisk: {},
 	}
 	status := m.Status()
 	for _, p := range slices.Concat(status.Problems, status.Warnings) {

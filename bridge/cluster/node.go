@@ -32,9 +32,10 @@ type Node struct {
 	Store   *Store
 
 	peerID string // identifies a member to JetStream
-	// address and isLeaving come from the node's report. address is empty if the node is Down.
-	address   string
-	isLeaving bool
+	// The other fields come from the node's report. address is empty if the node is Down.
+	address     string
+	isLeaving   bool
+	hasSlowDisk bool
 }
 
 // Process is the state of a node's STOMP server.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 const (
@@ -23,32 +25,53 @@ const (
 	maxParallelRequests = 8
 	// minFreeBytes is the disk space that a node keeps when it takes a replica. A small disk keeps a third of its size.
 	minFreeBytes = 1 << 30
+	// retryNote comes between the progress of a step and its error.
+	retryNote = " (will retry after the error: "
 )
 
 // ErrUnsafe means that replicas were not moved or a node was not removed, because the cluster could have lost its
 // quorum or messages, or could have filled a disk.
 var ErrUnsafe = errors.New("cannot change the cluster")
 
+var errStoppedStreams = fmt.Errorf("%w: some streams have stopped, and the nodes that are down may have their only complete copies; "+
+	"start those nodes again with their data", ErrUnsafe)
+
 // Rebalance takes one step toward an even spread of replicas and leaders, in which the nodes that are being removed
-// have none. It returns what is left to do, and the caller repeats it until that is "". It keeps no state, so any node
-// can take the next step. Moves that have started finish by themselves.
+// have none. It returns what is left to do, and the caller repeats it until that is "". Any node can take the next
+// step. Moves that have started finish by themselves.
 //
-// It fails with ErrUnsafe if a node is down, or if the spread stays uneven because a node lacks disk space.
+// It fails with ErrUnsafe if a node is down, if two nodes do not reach each other, if the spread stays uneven because
+// a node lacks disk space, or if the steps on this node have made no progress for two minutes.
 func (m *Monitor) Rebalance(ctx context.Context) (progress string, err error) {
 	return m.rebalance(ctx, Removal{})
 }
 
 // rebalance implements Rebalance. If r names a node, it also empties that node, and accepts an uneven spread.
 func (m *Monitor) rebalance(ctx context.Context, r Removal) (progress string, err error) {
+	startedAt := time.Now()
 	status := m.Status()
+	progress, err = m.takeStep(ctx, status, r)
+	if err := m.progress.recordStep(startedAt, progress, status.Nodes); err != nil {
+		return "", err
+	}
+	return progress, err
+}
+
+func (m *Monitor) takeStep(ctx context.Context, status Status, r Removal) (progress string, err error) {
+	if i := slices.IndexFunc(status.Problems, func(p Problem) bool { return p.id.kind == warning.MissingLink }); i >= 0 {
+		return "", fmt.Errorf("%w: %s", ErrUnsafe, status.Problems[i].Text)
+	}
 	if status.Quorum == QuorumElecting || status.Quorum == QuorumOK && status.Size != m.cfg.Broker.Members().Size {
 		return "waiting for the leader of the cluster", nil // Its latest report may predate a join or a removal.
 	}
-	if i := slices.IndexFunc(status.Nodes, func(n Node) bool { return n.State == Down }); i >= 0 {
-		return "", fmt.Errorf("%w: node %s is down; start it again, or remove it first", ErrUnsafe, status.Nodes[i].Name)
-	}
 	if status.Quorum == QuorumLost {
 		return "", fmt.Errorf("%w: it has no quorum", ErrUnsafe)
+	}
+	if status.lacksReplicas {
+		return "", errStoppedStreams
+	}
+	if i := slices.IndexFunc(status.Nodes, func(n Node) bool { return n.State == Down }); i >= 0 {
+		return "", fmt.Errorf("%w: node %s is down; start it again, or remove it first", ErrUnsafe, status.Nodes[i].Name)
 	}
 	list, err := m.cfg.Broker.ListStreams(ctx, "")
 	if err != nil {
@@ -66,23 +89,23 @@ func (m *Monitor) rebalance(ctx context.Context, r Removal) (progress string, er
 		m.publish(removalSubject, r)
 		return "closing the clients of " + r.Name, nil
 	case len(moves) > 0:
-		return describeStep(fmt.Sprintf("moving replicas: %d left", len(moves)), m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])), nil
+		return describeStep(fmt.Sprintf(movingPrefix+"replicas: %d left", len(moves)), m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])), nil
 	}
 	moves = l.planLeaderMoves()
 	if len(moves) == 0 {
-		moves = m.findStrayConsumers(ctx, l.streams)
+		moves = m.findStrayConsumers(ctx, status, l.streams)
 	}
 	if len(moves) == 0 {
 		return "", ctx.Err()
 	}
-	return describeStep(fmt.Sprintf("moving leaders: %d left", len(moves)), m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])), nil
+	return describeStep(fmt.Sprintf(movingPrefix+"leaders: %d left", len(moves)), m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])), nil
 }
 
 // describeStep adds an error, if any, to the progress of a step. Elections cause such errors, and the next step tries
 // again.
 func describeStep(progress string, err error) string {
 	if err != nil {
-		return progress + " (will retry after the error: " + err.Error() + ")"
+		return progress + retryNote + err.Error() + ")"
 	}
 	return progress
 }
@@ -115,11 +138,14 @@ func (m *Monitor) moveLeaders(ctx context.Context, moves []move) error {
 }
 
 // findStrayConsumers returns the moves that give the consumer of each queue the leader of its stream.
-func (m *Monitor) findStrayConsumers(ctx context.Context, streams []*placement) []move {
+func (m *Monitor) findStrayConsumers(ctx context.Context, status Status, streams []*placement) []move {
 	moves := make([]move, len(streams))
 	var requests errgroup.Group
 	requests.SetLimit(maxParallelRequests)
 	for i, s := range streams {
+		if leader, _ := status.find(s.leader); leader.hasSlowDisk {
+			continue
+		}
 		requests.Go(func() error {
 			if c, err := m.cfg.Broker.JS.Consumer(ctx, s.name, nodestore.QueueConsumerName); err == nil {
 				if group := c.CachedInfo().Cluster; group != nil && group.Leader != s.leader && slices.Contains(replicaNames(group), s.leader) {
@@ -155,7 +181,7 @@ type placement struct {
 // nodeLoad is the part of a layout that describes one member.
 type nodeLoad struct {
 	name                      string
-	isLeaving                 bool
+	isLeaving, hasSlowDisk    bool
 	replicaCount, leaderCount int
 	spareBytes                int64
 }
@@ -169,6 +195,7 @@ func newLayout(status Status, list broker.StreamList, leavingName string) *layou
 			continue
 		}
 		load, store := &nodeLoad{name: n.Name, isLeaving: n.isLeaving || n.Name == leavingName, spareBytes: 1 << 62}, cmp.Or(n.Store, &Store{})
+		load.hasSlowDisk = n.hasSlowDisk
 		if store.TotalBytes > 0 { // The report may predate the latest moves, which do not change the free plus the used bytes.
 			load.spareBytes = store.FreeBytes + store.UsedBytes - min(minFreeBytes, store.TotalBytes/3)
 		}
@@ -267,11 +294,11 @@ func (l *layout) planReplicaMoves(mustBeEven bool) (moves []move, err error) {
 	return moves, nil
 }
 
-// planLeaderMoves returns the moves that even out the leaders of the streams.
+// planLeaderMoves returns the moves that even out the leaders of the streams. A node with a slow disk gets none.
 func (l *layout) planLeaderMoves() (moves []move) {
 	leaderCount := func(n *nodeLoad) int { return n.leaderCount }
 	canLead := func(s *placement, from, to *nodeLoad) bool {
-		return s.leader == from.name && slices.Contains(s.nodes, to.name)
+		return s.leader == from.name && slices.Contains(s.nodes, to.name) && !to.hasSlowDisk
 	}
 	for s, from, to := l.findMove(leaderCount, canLead); s != nil; s, from, to = l.findMove(leaderCount, canLead) {
 		moves, s.leader = append(moves, move{stream: s.name, to: to.name}), to.name

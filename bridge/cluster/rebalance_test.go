@@ -111,3 +111,12 @@ func TestPlanRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowDiskGetsNoLeaders(t *testing.T) {
+	status := nodesWithRoom("abc", 1000)
+	status.Nodes[2].hasSlowDisk = true
+	moves := newLayout(status, streamsOn(slices.Repeat([]string{"abc"}, 8)...), "").planLeaderMoves()
+	if len(moves) != 4 || slices.ContainsFunc(moves, func(mv move) bool { return mv.to != "b" }) {
+		t.Errorf("got the moves %v", moves)
+	}
+}

@@ -100,6 +100,8 @@ func (m *Monitor) checkRemovable(r Removal) (Node, error) {
 		return n, fmt.Errorf("node %q %w among the members of the cluster", name, ErrNoNode)
 	case s.Quorum == QuorumLost:
 		return n, fmt.Errorf("%w: it has no quorum; start other nodes until %d of %d are up", ErrUnsafe, s.NeededCount, s.Size)
+	case s.lacksReplicas:
+		return n, errStoppedStreams
 	case len(slices.DeleteFunc(slices.Clone(others), func(n Node) bool { return n.isLeaving })) < minSize:
 		return n, fmt.Errorf("%w: fewer than %d nodes would be left; add a node first", ErrUnsafe, minSize)
 	case r.IsDown && n.State != Down:
@@ -108,8 +110,8 @@ func (m *Monitor) checkRemovable(r Removal) (Node, error) {
 		return n, fmt.Errorf("%w: %s is down; start it again, or repeat the command to remove it with its replicas", ErrUnsafe, name)
 	case !r.IsDown:
 		return n, nil // rebalance waits for the other conditions.
-	case s.Quorum == QuorumElecting:
-		return n, fmt.Errorf("%w: it is electing a leader; try again in a few seconds", ErrUnsafe)
+	case s.Quorum == QuorumElecting || len(s.Stopped) > 0:
+		return n, fmt.Errorf("%w: it is electing a leader; try again in a few seconds, or see \"natstomp cluster status\"", ErrUnsafe)
 	}
 	if i := slices.IndexFunc(others, func(n Node) bool { return n.State != Down && !n.Store.IsCurrent }); i >= 0 {
 		return n, fmt.Errorf("%w: %s is catching up, or some of its streams are electing a leader; try again shortly", ErrUnsafe, others[i].Name)

@@ -37,8 +37,13 @@ type Status struct {
 	Nodes []Node
 	// Problems is empty if the cluster is healthy. It does not repeat Process.Problem.
 	Problems []Problem
-	// Warnings lists the nodes whose settings differ. That is no problem while the nodes restart with a new setting.
+	// Warnings lists the nodes whose settings or clocks differ. Neither is a reason to interrupt a rolling restart.
 	Warnings []Problem
+	// Stopped names the features and then the queues that have no leader. It is empty if Quorum is QuorumLost.
+	Stopped []string
+
+	// lacksReplicas is true if a stream has stopped because most of its replicas are down.
+	lacksReplicas bool
 }
 
 // Problem is something that is wrong with the cluster.
@@ -86,8 +91,12 @@ func newStatus(reports []*report, expectedSize int) Status {
 	} else if meta.IsLeader {
 		s.Quorum = QuorumOK
 	}
+	stopped := s.findStoppedStreams()
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
+		if n.Store != nil {
+			n.Store.excuseStoppedStreams(stopped)
+		}
 		// A leader that has lost its majority takes a while to notice.
 		n.IsLeader = n.IsLeader && s.Quorum == QuorumOK
 		if n.Store != nil && n.Store.StreamCount == 0 && s.isReplica(n.peerID) {
@@ -97,10 +106,18 @@ func newStatus(reports []*report, expectedSize int) Status {
 			n.State = CatchingUp
 		}
 	}
-	s.findQuorumProblems()
+	running := slices.DeleteFunc(slices.Clone(reports), func(r *report) bool { return !r.isUp() })
+	slices.SortFunc(running, func(a, b *report) int { return cmp.Compare(a.Name, b.Name) })
+	s.findQuorumProblems(running)
+	s.findMissingLinks(running)
+	if s.Quorum != QuorumLost {
+		s.reportStoppedStreams(stopped)
+	}
 	s.findNodeProblems(meta.KnowsTooFewNodes)
+	s.findSlowDisks()
 	s.findDifferentReplicas()
-	s.findDifferentSettings(reports)
+	s.findDifferentSettings(running)
+	s.findWrongClocks(running)
 	s.assessLoad()
 	return s
 }
@@ -135,6 +152,7 @@ func newNode(r *report) Node {
 		return Node{Name: r.Name, State: Down, DownSince: r.receivedAt, isLeaving: r.IsLeaving}
 	}
 	n := Node{Name: r.Name, State: Up, Process: r.Process, Store: new(r.Store), address: r.Address, isLeaving: r.IsLeaving}
+	n.hasSlowDisk = r.hasSlowDisk()
 	if r.Process.IsDraining {
 		n.State = Draining
 	}
@@ -158,13 +176,36 @@ func (s *Status) addProblem(kind warning.Kind, key string, isTransient bool, for
 	s.Problems = append(s.Problems, Problem{Text: fmt.Sprintf(format, args...), id: problemID{kind, key}, isTransient: isTransient})
 }
 
-func (s *Status) findQuorumProblems() {
+// addWarning adds to s.Warnings. The warning reaches the warning.Set after transientProblemTimeout.
+func (s *Status) addWarning(kind warning.Kind, key, format string, args ...any) {
+	s.Warnings = append(s.Warnings, Problem{Text: fmt.Sprintf(format, args...), id: problemID{kind, key}, isTransient: true})
+}
+
+// mayHaveDiscardedNodes reports whether the cluster may lack its leader only because nodes have joined it and were then
+// discarded. Members are down then, although most replicas of every stream are up.
+func (s *Status) mayHaveDiscardedNodes(running []*report) bool {
+	withDataCount := 0
+	for _, r := range running {
+		if n, _ := s.find(r.Name); n.State != NotMember && r.Meta.CommitIndex > 0 {
+			withDataCount++
+		}
+	}
+	// JetStream counts the vote of an empty member only if all members vote.
+	return withDataCount >= 2 && withDataCount < s.NeededCount && s.UpCount < s.Size && !s.lacksReplicas
+}
+
+func (s *Status) findQuorumProblems(running []*report) {
 	switch s.Quorum {
 	case QuorumLost:
 		s.addProblem(warning.NoQuorum, "cluster", false, "the cluster has no quorum, so messages can be neither stored nor delivered: "+
 			"this node reaches %d of %d nodes and needs %d; start the other nodes, or repair the network", s.UpCount, s.Size, s.NeededCount)
 	case QuorumElecting:
 		s.addProblem(warning.NoQuorum, "cluster", true, "the cluster is electing a leader; if that takes more than a few seconds, read the logs of the nodes")
+	}
+	if s.Quorum != QuorumOK && s.mayHaveDiscardedNodes(running) {
+		s.addProblem(warning.NoQuorum, "discarded nodes", false, "a new node that was discarded is still a member; if the nodes that are down "+
+			"cannot start again, and at most one of them has ever held queues, start an empty node under the name of each of them, "+
+			"and then remove the nodes that you do not need")
 	}
 	if s.Size > config.MaxClusterSize {
 		s.addProblem(warning.MissingNode, "size", false, "the cluster has %d nodes, but at most %d are supported; "+
@@ -187,21 +228,25 @@ func (s *Status) assessLoad() {
 	}
 	// Chance causes smaller differences.
 	isUneven := func(counts []int) bool { return slices.Max(counts)-slices.Min(counts) > max(2, slices.Max(counts)/3) }
-	s.SpareCount = max(s.SpareCount, 0)
+	if s.SpareCount < 0 || len(s.Stopped) > 0 {
+		s.SpareCount = 0
+	}
 	s.IsUneven = len(s.Problems) == 0 && (isUneven(replicaCounts) || isUneven(leaderCounts))
 }
 
 func (s *Status) findNodeProblems(leaderKnowsTooFewNodes bool) {
 	for _, n := range s.Nodes {
 		switch {
-		case n.State == Down && s.Quorum == QuorumLost:
+		case n.State == Down && (s.Quorum != QuorumOK || s.lacksReplicas): // Monitor.Remove would refuse.
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again", n.Name)
-		case n.State == Down && s.Quorum == QuorumOK && leaderKnowsTooFewNodes:
+		case n.State == Down && leaderKnowsTooFewNodes:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable, and no queues can be created without it; "+
 				"start it again, or start a new node and run \"natstomp cluster remove %s\"", n.Name, safetext.QuoteArguments(n.Name))
 		case n.State == Down:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again, "+
 				"or replace it with a new node and run \"natstomp cluster remove %s\"", n.Name, safetext.QuoteArguments(n.Name))
+		case n.State == NotMember && s.Quorum != QuorumOK:
+			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but cannot join until the cluster has a leader", n.Name)
 		case n.State == NotMember:
 			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
 				"a node with the name of a removed one can join 5 minutes after that removal", n.Name)

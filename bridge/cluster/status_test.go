@@ -16,6 +16,24 @@ func reportOf(name string, members ...string) *report {
 	return r
 }
 
+func linksTo(names ...string) map[string]link {
+	linkByName := map[string]link{}
+	for _, name := range names {
+		linkByName[name] = link{}
+	}
+	return linkByName
+}
+
+// loseLeader makes nodes report that a stream has no leader. Each letter of peerIDs is one of its replicas.
+func loseLeader(stream, peerIDs string, reports ...*report) {
+	for _, r := range reports {
+		r.Store.Leaderless = map[string]leaderlessStream{stream: {Description: "queue " + stream, PeerIDs: strings.Split(peerIDs, "")}}
+		r.Store.NotCurrentLeaderless = []string{stream}
+		r.Store.NotCurrentCount = 1
+		r.Store.IsCurrent = false
+	}
+}
+
 func TestStatus(t *testing.T) {
 	const down = maxMissedReports + 1
 	for _, tt := range []struct {
@@ -45,6 +63,42 @@ func TestStatus(t *testing.T) {
 				b.Store.DifferentReplicas = a.Store.DifferentReplicas
 			},
 			"ok 3/3 a:up* b:up c:up [{different_replicas queue q}]",
+		},
+		{"slow disk", func(_, b, _ *report) { b.Disk = &diskReport{IsSlow: true} }, "ok 3/3 a:up* b:up c:up [{slow_disk b}]"},
+		{
+			"missing link", func(a, b, c *report) {
+				a.LinkByName, b.LinkByName, c.LinkByName = linksTo("b", "c"), linksTo("a"), linksTo("a")
+			},
+			"ok 3/3 a:up* b:up c:up [{missing_link b c}]",
+		},
+		{"just killed", func(_, b, c *report) { b.LinkByName, c.LinkByName = linksTo("a"), linksTo("a", "b") }, "ok 3/3 a:up* b:up c:up []"},
+		{"older version", func(a, b, _ *report) { a.LinkByName, b.LinkByName = linksTo("b", "c"), linksTo("a") }, "ok 3/3 a:up* b:up c:up []"},
+		{
+			"stream without a leader", func(a, b, c *report) { loseLeader("q", "ABC", a, b, c) },
+			"ok 3/3 a:up* b:up c:up [{stopped_streams streams}]",
+		},
+		{"only one replica hears no leader", func(_, b, _ *report) { loseLeader("q", "ABC", b) }, "ok 3/3 a:up* b:catching_up c:up [{lagging_replicas b}]"},
+		{
+			"stream without a leader, and another one behind", func(a, b, c *report) {
+				loseLeader("q", "ABC", a, b, c)
+				c.Store.NotCurrentCount++
+			},
+			"ok 3/3 a:up* b:up c:catching_up [{stopped_streams streams} {lagging_replicas c}]",
+		},
+		{
+			"discarded node", func(a, b, c *report) {
+				a.Meta.NameByPeerID["D"] = "d"
+				c.missedCount = down
+			},
+			"lost 2/4 a:up b:up c:down d:down [{no_quorum cluster} {no_quorum discarded nodes} {missing_node c} {missing_node d}]",
+		},
+		{
+			"two of four nodes with replicas are down", func(a, _, c *report) {
+				a.Meta.NameByPeerID["D"] = "d"
+				c.missedCount = down
+				loseLeader("q", "ACD", a)
+			},
+			"lost 2/4 a:up b:up c:down d:down [{no_quorum cluster} {missing_node c} {missing_node d}]",
 		},
 		{"drained", func(_, b, _ *report) { b.Process.IsDraining = true }, "ok 3/3 a:up* b:draining c:up []"},
 		{

@@ -50,6 +50,10 @@ type Store struct {
 	// DifferentReplicas names the streams in which the node's replica differs from that of another node. Each value
 	// lists the nodes' message counts.
 	DifferentReplicas map[string]string `json:"different_replicas"`
+	// Leaderless holds the streams whose replica on the node hears no leader, by name. NotCurrentLeaderless names those
+	// of them that count in NotCurrentCount. Older versions lack both.
+	Leaderless           map[string]leaderlessStream `json:"leaderless,omitempty"`
+	NotCurrentLeaderless []string                    `json:"not_current_leaderless,omitempty"`
 
 	replicaByGroup map[string]replica // the node's current replicas, by Raft group
 }
@@ -91,10 +95,16 @@ func InspectStore(b *broker.Broker) *Store {
 	s.NotCurrentCount, s.IsCurrent = len(isStreamBehind), len(healthErrors) == 0
 	s.replicaByGroup = map[string]replica{}
 	for _, account := range info.AccountDetails {
+		if account.Id == server.DEFAULT_GLOBAL_ACCOUNT {
+			s.Leaderless = findLeaderless(account.Streams, b.NodeName(), b.Members().SelfID)
+		}
 		for i := range account.Streams {
 			stream := &account.Streams[i]
 			if stream.Cluster == nil || stream.Cluster.Leader == b.NodeName() {
 				s.addLedStream(stream)
+			}
+			if _, isLeaderless := s.Leaderless[stream.Name]; isLeaderless && isStreamBehind[stream.Name] {
+				s.NotCurrentLeaderless = append(s.NotCurrentLeaderless, stream.Name)
 			}
 			if g, exists := (*groups)[account.Id][stream.RaftGroup]; exists && !isStreamBehind[stream.Name] {
 				s.replicaByGroup[stream.RaftGroup] = replica{
@@ -158,7 +168,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 		if store.IsCurrent && !own.HasHeldReplicas || loss != nil {
 			m.cfg.Broker.RecordComparison(loss)
 		}
-		isHealthy := store.IsCurrent && store.IncompleteCount == 0
+		isHealthy := store.IsCurrent && store.IncompleteCount == 0 && len(store.Leaderless) == 0
 		interval := inspectInterval(store.StreamCount)
 		if !isHealthy || store.StreamCount == 0 {
 			interval /= 2

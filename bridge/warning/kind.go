@@ -67,6 +67,18 @@ const (
 	// DifferentSettings means that a node of the embedded cluster has other settings, users or policy rules than the
 	// other nodes. The key is the name of the node.
 	DifferentSettings Kind = "different_settings"
+	// MissingLink means that two running nodes of the embedded cluster do not reach each other. The key has their
+	// names.
+	MissingLink Kind = "missing_link"
+	// StoppedStreams means that streams have no leader, although the embedded cluster has a majority. The key is
+	// "streams".
+	StoppedStreams Kind = "stopped_streams"
+	// WrongClock means that the clock of a node of the embedded cluster differs from those of most other nodes. The key
+	// is the name of the node.
+	WrongClock Kind = "wrong_clock"
+	// SlowDisk means that the disk of a node of the embedded cluster is much slower than those of most other nodes. The
+	// key is the name of the node.
+	SlowDisk Kind = "slow_disk"
 )
 
 // kinds lists all kinds.
@@ -76,5 +88,5 @@ var kinds = []Kind{
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile, PendingMigration,
 	DurableStoreFull, SubscriptionBehind, StrandedSubscription, QueuesNearlyFull, MemoryExhausted,
-	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
+	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings, MissingLink, StoppedStreams, WrongClock, SlowDisk,
 }

@@ -16,7 +16,7 @@ type NodeList struct {
 	Nodes  []Node  `json:"nodes"`  // Sorted by name.
 	// Problems says what is wrong and what to do. It is empty if all nodes are healthy, and never null.
 	Problems []string `json:"problems"`
-	// Warnings lists the nodes of an embedded cluster whose settings, users or policy differ. It is never null.
+	// Warnings lists the nodes of an embedded cluster whose settings, users, policy or clocks differ. It is never null.
 	Warnings []string `json:"warnings"`
 	// IsUneven is true if the embedded cluster is healthy, and a rebalance would spread its load much better.
 	IsUneven bool `json:"uneven"`
@@ -36,6 +36,8 @@ type Quorum struct {
 	NeededCount int    `json:"needed"`
 	// SpareCount is the number of further nodes that can fail, whichever they are, while every queue keeps working.
 	SpareCount int `json:"failures_survived"`
+	// Stopped names the features and the queues that have no leader, unless State is "lost". It is never null.
+	Stopped []string `json:"stopped"`
 }
 
 // Node is the JSON form of one node. The fields from Version on are empty if the node is down.

@@ -107,7 +107,7 @@ func TestFaultsLearnedRoute(t *testing.T) {
 	joiner := testserver.StartClusterNode(t, "node-4", addresses[3], addresses[:1], "--cluster-advertise", proxy.Addr())
 	waitForOutput(t, joiner, "status", true, "4 of 4")
 	proxy.Disconnect()
-	waitForOutput(t, nodes[1], "status", false, "node node-4 is down")
+	waitForOutput(t, nodes[1], "status", false, "nodes node-2 and node-4 are running, but do not reach each other")
 	proxy.Restore()
 	waitForOutput(t, joiner, "status", true, "4 of 4")
 }

@@ -78,7 +78,7 @@ func TestClusterStatus(t *testing.T) {
 	waitForCommand(t, observer, "cluster status", false, "NO QUORUM: 1 of 3", `node-1 +up  `, "node-2 +down", "node-3 +down")
 	waitForCommand(t, observer, "status", false, "warning +the cluster has no quorum", "queues +unavailable: .*majority")
 	expectRemovalRefused(t, observer, "node-3", http.StatusConflict, "no quorum")
-	if overview := rig.HTTPGet(t, "http://"+observer.AdminAddr+"/api/v1/overview"); !strings.Contains(overview, `"quorum":{"state":"lost","nodes":3,"nodes_up":1,"needed":2,"failures_survived":0}`) {
+	if overview := rig.HTTPGet(t, "http://"+observer.AdminAddr+"/api/v1/overview"); !strings.Contains(overview, `"quorum":{"state":"lost","nodes":3,"nodes_up":1,"needed":2,"failures_survived":0,"stopped":[]}`) {
 		t.Errorf("got the overview %s", overview)
 	}
 	for series, want := range map[string]string{

@@ -67,7 +67,7 @@ func metricValue(metricsText, name string) (v float64) {
 	return v
 }
 
-// checkSeriesCount checks that a scrape has at most 430 series.
+// checkSeriesCount checks that a scrape has at most 440 series.
 func checkSeriesCount(t *testing.T, metricsText string) {
 	t.Helper()
 	seriesCount := 0
@@ -75,8 +75,8 @@ func checkSeriesCount(t *testing.T, metricsText string) {
 		seriesCount += len(lines)
 	}
 	t.Logf("%d series", seriesCount)
-	if seriesCount > 430 {
-		t.Errorf("got %d series, want 430 at most", seriesCount)
+	if seriesCount > 440 {
+		t.Errorf("got %d series, want 440 at most", seriesCount)
 	}
 }
 

@@ -405,7 +405,7 @@ paths:
                   quorum: {$ref: "#/components/schemas/Quorum"}
                   nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
                   problems: {type: array, description: What is wrong and what to do. Empty if all nodes are healthy., items: {type: string}}
-                  warnings: {type: array, description: "The nodes of an embedded cluster whose settings, users or policy differ", items: {type: string}}
+                  warnings: {type: array, description: "The nodes of an embedded cluster whose settings, users, policy or clocks differ", items: {type: string}}
                   uneven: {type: boolean, description: "True if the embedded cluster is healthy, and a rebalance would spread its load much better"}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/nodes/{name}:
@@ -423,7 +423,9 @@ paths:
   /api/v1/rebalance:
     post:
       summary: Take one step toward an even spread of the embedded cluster's replicas and leaders
-      description: Repeat the request until done is true. It fails with 409 if a node is down or has no room for a stream.
+      description: >-
+        Repeat the request until done is true. It fails with 409 if a node is down or has no room for a stream, if two
+        nodes do not reach each other, or if the requests to this node have made no progress for two minutes.
       responses:
         "200": {description: The progress, content: {application/json: {schema: {$ref: "#/components/schemas/Step"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -759,9 +761,10 @@ components:
       properties:
         state: {type: string, enum: [ok, electing, lost], description: "electing means that enough nodes are up but have no leader, which normally lasts a few seconds"}
         nodes: {type: integer, description: The number of nodes in the cluster}
-        nodes_up: {type: integer, description: The number of those nodes that this node can reach}
+        nodes_up: {type: integer, description: The number of those nodes that this node hears from directly or through another node}
         needed: {type: integer, description: The number of nodes that must be up}
         failures_survived: {type: integer, description: "The number of further nodes that can fail, whichever they are, while every queue keeps working"}
+        stopped: {type: array, description: "The features and the queues that have no leader, such as COMMITs or queue orders. Empty if the state is lost.", items: {type: string}}
     Step:
       type: object
       properties:

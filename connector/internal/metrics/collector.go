@@ -83,7 +83,7 @@ var (
 	sessionAbandonedDesc     = serverDescs.add("session_queue_abandoned_total", "Total messages that this node removed from session queues that had no subscriber.")
 	sessionDiscardedDesc     = serverDescs.add("session_queue_discarded_total", "Total messages of session queues that this node discarded where another queue would dead-letter them.")
 	clusterNodesDesc         = serverDescs.add("cluster_nodes", "Number of nodes in the embedded cluster.")
-	clusterNodesUpDesc       = serverDescs.add("cluster_nodes_up", "Number of nodes of the embedded cluster that this node can reach, including itself.")
+	clusterNodesUpDesc       = serverDescs.add("cluster_nodes_up", "Number of nodes of the embedded cluster that this node hears from, including itself.")
 	clusterQuorumDesc        = serverDescs.add("cluster_quorum", "1 if this node reaches a majority of the embedded cluster and that majority has a leader, otherwise 0.")
 	clusterSpareDesc         = serverDescs.add("cluster_failures_survived", "Number of further nodes of the embedded cluster that can fail while every queue keeps working.")
 	natsConnectedDesc        = serverDescs.add("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")

@@ -109,7 +109,10 @@ func (o *Operator) clusterNodes() adminapi.NodeList {
 }
 
 func newAdminQuorum(s cluster.Status) *adminapi.Quorum {
-	return &adminapi.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount, SpareCount: s.SpareCount}
+	return &adminapi.Quorum{
+		State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount, SpareCount: s.SpareCount,
+		Stopped: append([]string{}, s.Stopped...),
+	}
 }
 
 // Quorum returns the state of the quorum, or nil unless the node has started and is part of an embedded cluster.

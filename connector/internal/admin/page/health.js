@@ -42,6 +42,8 @@ export function nodeHealth() {
       "The cluster is electing a leader.",
       "This normally takes a few seconds. Clients may have to wait",
     );
+  if (quorum?.stopped?.length > 0)
+    return { tone: "failure", label: `${pluralize(quorum.stopped.length, "stream")} stopped`, href: "#/nodes" };
   if (notReadyReason) return problem("failure", "Not ready", "This node cannot serve clients.", notReadyReason);
   if (failedCheck)
     return problem("failure", "Failing", `The ${failedCheck.name} check has failed.`, failedCheck.reason);

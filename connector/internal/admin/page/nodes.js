@@ -52,18 +52,30 @@ export function nodeCountStat({ nodes, quorum }) {
   };
 }
 
+// resilienceStat says how many streams have stopped, or else how many failures they all survive.
+function resilienceStat({ stopped, failures_survived: spareCount }) {
+  if (stopped?.length > 0)
+    return {
+      label: "Stopped",
+      value: pluralize(stopped.length, "stream"),
+      tone: "failure",
+      detail: "without a leader",
+    };
+  return {
+    label: "Every queue survives",
+    value: pluralize(spareCount, "failure"),
+    tone: spareCount === 0 && "warning",
+    detail: "of any nodes",
+  };
+}
+
 function renderStats(list) {
   const { quorum } = list,
     [tone, value] = quorumStates[quorum?.state] ?? [];
   return stats([
     nodeCountStat(list),
     quorum && { label: "Quorum", value, tone, detail: `needs ${pluralize(quorum.needed, "node")}` },
-    quorum && {
-      label: "Every queue survives",
-      value: pluralize(quorum.failures_survived, "failure"),
-      tone: quorum.failures_survived === 0 && "warning",
-      detail: "of any nodes",
-    },
+    quorum && resilienceStat(quorum),
     { label: "Connections", value: formatCount(nodeTotal(list, (n) => n.connections)), detail: "on all nodes" },
     list.mode !== "external" && {
       label: "Stored data",
@@ -144,8 +156,8 @@ const renderDownNode = (n, { mode, quorum }, onChange) =>
         ? `This node has not responded for ${formatAge(n.down_since)}, since ${formatTime(n.down_since, "date")}.`
         : "This node does not respond.",
     ),
-    quorum?.state === "lost"
-      ? h("p", { class: "muted" }, "Start it again. A node cannot be removed without a quorum.")
+    quorum && (quorum.state !== "ok" || quorum.stopped?.length > 0)
+      ? h("p", { class: "muted" }, "Start it again. A node cannot be removed without a quorum for every stream.")
       : mode === "cluster" && [
           h(
             "p",

@@ -50,9 +50,11 @@ NATS, the command lists the running nodes and their NATS servers instead.
 The command also says how many further failures of nodes every queue survives,
 and suggests "natstomp cluster rebalance" if the load is uneven.
 
-It is a problem if replicas that are current hold different messages for more
-than 10 seconds. If nodes have different settings, users or policies, the
-command prints a warning, which does not change the exit code.
+It is a problem if two nodes do not reach each other, if queues have no leader,
+if a disk is much slower than the others, or if replicas that are current hold
+different messages for more than 10 seconds. If nodes have different settings,
+users, policies or clocks, the command prints a warning, which does not change
+the exit code.
 
 The exit code is 0 if all nodes are up, ready and current, 1 if the node cannot
 be reached, and 3 if something is wrong. During a rolling restart, wait for exit
@@ -76,14 +78,18 @@ code 0 before you stop the next node.`,
 // describeQuorum returns the state of the quorum in one line.
 func describeQuorum(q *adminapi.Quorum) string {
 	state := cmp.Or(map[string]string{"ok": "has a quorum", "electing": "is electing a leader", "lost": "has NO QUORUM"}[q.State], q.State)
-	return fmt.Sprintf("%s: %d of %d nodes up, %d needed", state, q.UpCount, q.NodeCount, q.NeededCount)
+	line := fmt.Sprintf("%s: %d of %d nodes up, %d needed", state, q.UpCount, q.NodeCount, q.NeededCount)
+	if len(q.Stopped) > 0 {
+		line += ", but " + cli.FormatCount(len(q.Stopped), "stream") + " WITHOUT A LEADER"
+	}
+	return line
 }
 
 func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	table := cli.NewTable(w)
 	isExternal, storeColumns := l.Mode == adminapi.ModeExternal, "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
 	switch {
-	case l.Quorum != nil && l.Quorum.State == "lost":
+	case l.Quorum != nil && (l.Quorum.State == "lost" || len(l.Quorum.Stopped) > 0):
 		table.Row("The cluster " + describeQuorum(l.Quorum) + ".\n")
 	case l.Quorum != nil:
 		table.Row("The cluster " + describeQuorum(l.Quorum) + ".")
@@ -154,8 +160,10 @@ Run it after you have added nodes, and after a rolling restart. Clients keep
 working. A replica is dropped only after its replacement has been copied.
 
 The command shows its progress. You can interrupt it and run it again. It fails
-if a node is down, or if a node has no room for a queue that it should take. A
-node keeps 1 GiB free, or a third of a smaller disk.`,
+if a node is down, if two nodes do not reach each other, after two minutes
+without progress, or if a node has no room for a queue that it should take. A
+node keeps 1 GiB free, or a third of a smaller disk. A node with a slow disk
+gets no leaders.`,
 		Example: "  natstomp cluster rebalance",
 		Args:    cli.MaxArgs(0),
 	}

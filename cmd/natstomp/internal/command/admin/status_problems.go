@@ -26,7 +26,7 @@ func (s *serverStatus) problems() []string {
 	addIf(s.Quorum != nil && s.Quorum.UpCount < s.Quorum.NodeCount, "a node is down")
 	addIf(s.Quorum == nil && len(s.queues.UnresponsiveNATSServers) > 0, "a NATS server is offline")
 	addIf(len(s.unresponsiveNodes()) > 0, "a node does not respond")
-	addIf(s.queuesErr != nil || len(s.queues.OfflineStreams) > 0, "queues are unavailable")
+	addIf(s.queuesErr != nil || len(s.queues.OfflineStreams) > 0 || s.Quorum != nil && len(s.Quorum.Stopped) > 0, "queues are unavailable")
 	addIf(s.subscriptions.err != nil || s.subscriptions.all.OfflineCount > 0, "durable subscriptions are unavailable")
 	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")
 	for _, q := range queueRows(&s.queues) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v7"
@@ -33,6 +34,10 @@ const (
 	// natsShutdownWaitTimeout is how long Shutdown waits for an unresponsive external NATS server before it aborts the
 	// pending operations.
 	natsShutdownWaitTimeout = 4 * time.Second
+	// standstillDelay lets the sessions finish the work that needs no other node, after the cluster has stopped.
+	standstillDelay = time.Second
+	// timeReservedForNATSStop is how long before its deadline Shutdown gives up the requests to a cluster or external NATS.
+	timeReservedForNATSStop = 2500 * time.Millisecond
 	// externalNATSHeaderBytes is the number of bytes of an external server's max_payload reserved for message headers.
 	externalNATSHeaderBytes = 16 << 10
 	// embeddedMaxPayload is the embedded server's max_payload: the largest body and room for its headers. It does not
@@ -194,6 +199,42 @@ func (s *Server) startNATSAbortTimer() *time.Timer {
 		delay = 0
 	}
 	return time.AfterFunc(delay, s.bridge.Streams.AbortPendingOperations)
+}
+
+// startNATSCutoff closes the connections to a cluster or external NATS once it is pointless to wait for it: soon after
+// the cluster has come to a standstill, or shortly before the deadline of ctx. That ends all requests of the shutdown,
+// each of which has a timeout of its own. The other nodes, or the next start, finish the work as they do after a crash.
+// The caller must call stop.
+func (s *Server) startNATSCutoff(ctx context.Context) (stop func()) {
+	if !s.broker.IsShared() {
+		return func() {}
+	}
+	stopCtx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		waitCtx := stopCtx
+		if deadline, ok := ctx.Deadline(); ok {
+			var cancelWait context.CancelFunc
+			waitCtx, cancelWait = context.WithTimeout(stopCtx, max(time.Until(deadline)-timeReservedForNATSStop, natsShutdownWaitTimeout))
+			defer cancelWait()
+		}
+		s.broker.AwaitStandstill(waitCtx)
+		select {
+		case <-time.After(standstillDelay):
+		case <-waitCtx.Done():
+		}
+		if stopCtx.Err() == nil {
+			s.log.Warn("NATS cannot respond in time; stopping without it")
+			s.bridge.Streams.AbortPendingOperations()
+			for _, conn := range s.broker.ConnsByRole() {
+				conn.Close()
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // updateMaxBodySize sets the maximum size of a message body to limits.body. It uses a lower value if such a body and

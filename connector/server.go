@@ -290,6 +290,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.closeListeners("tcp", "tls", "ws", "wss", "nats", hostAppListenerName)
 	s.broker.HandOverLeadership()
 	defer s.startNATSAbortTimer().Stop()
+	defer s.startNATSCutoff(ctx)()
 	s.sessions.HaltPulls()
 	if !s.broker.IsShared() {
 		s.bridge.Streams.SetServerClosing()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -33,7 +34,8 @@ const (
 	greetingInterval = 500 * time.Millisecond
 	// decisionLifetime is shorter than the time in which a broken route is noticed.
 	decisionLifetime = 3 * time.Second
-	// decisionTimeout is how long a route waits for a greeting, which may be on its way.
+	// decisionTimeout is how long a route waits for a greeting, which may be on its way. A refusal takes as long,
+	// because a server that has learned the address from another would dial it again up to a hundred times a second.
 	decisionTimeout = 2 * greetingInterval
 )
 
@@ -44,6 +46,7 @@ type admission struct {
 	// serverID is this node's own, and reachableNodes is Broker.reachableNodes. Both are set before the first greeting.
 	serverID       string
 	reachableNodes func() map[string]string
+	isStopping     atomic.Bool // set by Broker.AwaitStandstill
 
 	mu           sync.Mutex
 	clusterID    string              // guarded by mu; never changes once it is set
@@ -87,13 +90,13 @@ func (a *admission) Check(c server.ClientAuthentication) bool {
 		v, isDecided := a.decisionByID[login.Name]
 		changed := a.changed
 		a.mu.Unlock()
-		if isDecided {
-			return v.refusal == nil
+		if isDecided && v.refusal == nil {
+			return true
 		}
 		select {
 		case <-changed:
 		case <-timeout:
-			return a.introduce().ClusterID == ""
+			return !isDecided && a.introduce().ClusterID == ""
 		}
 	}
 }
@@ -110,7 +113,7 @@ func (a *admission) introduce() introduction {
 	defer a.mu.Unlock()
 	a.forgetOldDecisions()
 	maps.DeleteFunc(a.routeIDByName, func(_, id string) bool { return nameByID[id] == "" })
-	own := introduction{ClusterID: a.clusterID, Name: a.name}
+	own := introduction{ClusterID: a.clusterID, Name: a.name, IsStopping: a.isStopping.Load()}
 	for id, name := range nameByID {
 		first := cmp.Or(a.routeIDByName[name], id)
 		a.routeIDByName[name] = first
@@ -214,6 +217,18 @@ func (a *admission) haveAllGreeted(g server.RaftzGroup) bool {
 	defer a.mu.Unlock()
 	for _, peer := range g.Peers {
 		if !a.hasGreeted[peer.Name] {
+			return false
+		}
+	}
+	return true
+}
+
+// areAllStopping reports whether all the servers in nameByID have said that they are stopping.
+func (a *admission) areAllStopping(nameByID map[string]string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id := range nameByID {
+		if neighbor, isKnown := a.heardByID[id]; !isKnown || !neighbor.IsStopping {
 			return false
 		}
 	}

@@ -87,7 +87,7 @@ func (b *Broker) NodeName() string {
 }
 
 // reachableNodeCount returns the number of nodes to which this node has a route, plus one for this node.
-func (b *Broker) reachableNodeCount() int { return b.srv.NumRemotes() + 1 }
+func (b *Broker) reachableNodeCount() int { return len(b.reachableNodes()) + 1 }
 
 // reachableNodes returns the name of the node at the other end of each route, by server ID. A server gets a new ID at
 // every start, so the IDs also reveal a node that has restarted between two calls.

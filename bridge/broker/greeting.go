@@ -109,6 +109,8 @@ type introduction struct {
 	ServerIDByName map[string]string `json:"servers"`
 	// DuplicateIDs lists the servers that have a route to the node, although a running server has their name.
 	DuplicateIDs []string `json:"duplicates,omitempty"`
+	// IsStopping is true if the node has given up its leaderships, and will take no others.
+	IsStopping bool `json:"stopping,omitempty"`
 }
 
 func (i introduction) serverID() string { return i.ServerIDByName[i.Name] }

@@ -136,7 +136,7 @@ func (c *embeddedCluster) greetAll(ctx context.Context) (duplicate string, _ err
 }
 
 // dropRoute keeps the server from dialing address, unless that is its only one, which JetStream needs. The server would
-// tell the other members about each attempt, and they would then dial the address many times a second.
+// tell the other members about each attempt, and they would then keep dialing the address too.
 func (c *embeddedCluster) dropRoute(address string) {
 	routes := slices.DeleteFunc(slices.Clone(c.options.Routes), func(route *url.URL) bool { return route.Host == address })
 	if len(routes) > 0 {

@@ -170,7 +170,7 @@ func (b *Broker) SaveMembers(addressByName map[string]string) error {
 	savedAddresses := *b.cluster.savedAddresses.Load()
 	for name, address := range addressByName {
 		host, port, _ := net.SplitHostPort(address)
-		i := slices.IndexFunc(routes.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name })
+		i := slices.IndexFunc(routes.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name && r.NumSubs > 0 })
 		if isAnyHost(host) && port != "" && i >= 0 {
 			host = routes.Routes[i].IP
 		}
@@ -195,6 +195,24 @@ func (b *Broker) SaveMembers(addressByName map[string]string) error {
 func (b *Broker) FailAsRemoved() {
 	if b.cluster.hasBeenMember() {
 		b.serverLog.wasRemoved.Store(true)
+	}
+}
+
+// AwaitStandstill tells the other nodes that this one is stopping. It returns when the cluster can no longer respond to
+// this node, because it has no majority or all nodes are stopping, or when ctx is done. Without an embedded cluster it
+// only waits for ctx. Call it after HandOverLeadership, in place of WatchCluster.
+func (b *Broker) AwaitStandstill(ctx context.Context) {
+	if !b.IsCluster() {
+		<-ctx.Done()
+		return
+	}
+	b.cluster.identity.isStopping.Store(true)
+	for ticks := time.Tick(clusterCheckInterval); ctx.Err() == nil; awaitTick(ctx, ticks) {
+		nodes := b.reachableNodes()
+		b.updateMembers(slices.Collect(maps.Values(nodes)))
+		if b.checkMajority() != nil || b.cluster.identity.areAllStopping(nodes) {
+			return
+		}
 	}
 }
 

@@ -176,6 +176,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 	// saved, because the redo stream may be full.
 	saveErr := l.saveFinished()
 	dueMarkers := make(map[string][]string)
+	var purgeErr error
 	for _, c := range cleanups {
 		delay := recordCleanupDelay
 		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
@@ -188,8 +189,12 @@ func (l *Log) runDueCleanups(now time.Time) {
 				dueMarkers[name] = append(dueMarkers[name], c.idPattern)
 			}
 			continue
-		// If the purge fails, another node may still be about to apply the records, so their markers are kept too.
-		case l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>") == nil:
+		case purgeErr != nil: // Each further purge would wait for its timeout too. The next round tries again.
+		default:
+			purgeErr = l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>")
+			if purgeErr != nil {
+				break // Another node may still be about to apply the records, so their markers are kept too.
+			}
 			l.unmarkRecordsInProgress(c.recordIDs...)
 			// This round may have taken a long time so far, and other nodes could see the records until now.
 			c.recordIDs, c.cleanupDelayStart = nil, now.Add(time.Since(roundStart))

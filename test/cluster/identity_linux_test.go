@@ -161,6 +161,9 @@ func TestTwoClusters(t *testing.T) {
 	waitForOutput(t, firstNodes[0], "status", true, "3 of 3")
 	expectQueue(t, firstNodes[2], "first")
 	expectQueue(t, member, "second")
+	if strings.Contains(member.Log(), first[1]+" - rid") {
+		t.Error("the member has dialed a node that it knew to be of another cluster")
+	}
 }
 
 // TestFaultsLateSecondNode starts a second node-3 that reaches the cluster only later, and never the first node-3.

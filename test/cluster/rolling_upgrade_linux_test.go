@@ -25,6 +25,7 @@ func TestRollingUpgrade(t *testing.T) {
 	s.start()
 	s.expectExecutable(previous)
 	s.runFault(fault{name: "upgrade", run: (*scenario).upgrade})
+	waitForClusterID(t, s.dataDir(0), s.dataDir(1), s.dataDir(2))
 	// The nodes may have changed the format of their data since the last of them was upgraded.
 	s.runFault(fault{name: "rolling-restart", run: (*scenario).rollingRestart})
 	s.finish()

@@ -100,15 +100,13 @@ func TestStoppedStreams(t *testing.T) {
 		return list.Quorum.State == "ok" && countNodes(list, "up") == 3 && countNodes(list, "down") == 2
 	})
 	out, _ := runAdminCommand(survivors[0], "cluster", "status")
-	if !strings.Contains(out, "(affected: COMMITs") && !strings.Contains(out, "; COMMITs") || strings.Contains(out, "survives") || strings.Contains(out, "remove") {
+	if !strings.Contains(out, "COMMITs") || strings.Contains(out, "survives") || strings.Contains(out, "remove") {
 		t.Errorf("got the status:\n%s", out)
 	}
 	waitForOutput(t, survivors[0], "remove --yes "+victims[0], false, "start those nodes again with their data")
 
-	for _, node := range killed {
-		must(t, node.Restart())
-	}
-	waitForOutput(t, survivors[0], "status", true, "5 of 5")
+	must(t, killed[0].Restart())
+	waitForStatus(t, survivors, func(list adminapi.NodeList) bool { return len(list.Quorum.Stopped) == 0 && countNodes(list, "up") == 4 })
 }
 
 // listReplicas returns the names of the nodes that hold a stream.

@@ -120,7 +120,7 @@ func TestOtherFormatChangesNothing(t *testing.T) {
 	for manifest, want := range map[string]string{
 		`{"format":5}`:                 "has format 5, but this version of natstomp reads format 4",
 		`{"streams":{},"format":5}`:    "has format 5, but",
-		`{"format":3,"data_format":3}`: "has data of format 3, but this version of natstomp reads format 2",
+		`{"format":3,"data_format":4}`: "has data of format 4, but this version of natstomp reads format 3",
 	} {
 		var file bytes.Buffer // Writes to memory cannot fail.
 		w := zip.NewWriter(&file)

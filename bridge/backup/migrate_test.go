@@ -145,10 +145,10 @@ func TestNewerExternalDataIsRefused(t *testing.T) {
 		n.send("/queue/a", "one")
 		before := n.describeStreams()
 		n.Stop()
-		for _, format := range []string{"3", "2 to 3"} {
+		for _, format := range []string{"4", "3 to 4"} {
 			recordFormat(t, n.js, format)
 			lower := func(c *connector.Config) { c.Queues.MaxBytes = 8 << 20 }
-			expectText(t, startError(t, external, lower), "has format 3, but this version of natstomp reads format 2")
+			expectText(t, startError(t, external, lower), "has format 4, but this version of natstomp reads format 3")
 			if after := n.describeStoppedStreams(); !maps.Equal(after, before) || n.recordedFormat() != format {
 				t.Errorf("the streams have changed from %v to %v", before, after)
 			}
@@ -212,7 +212,7 @@ func TestMigrationWaitsForOldNode(t *testing.T) {
 		stopOldNode()
 		bubble.Settle()
 		file := n.backup() // The migration has yet to begin.
-		poll.True(t, "the data is migrated", func() bool { return n.recordedFormat() == "2" && n.Ready() == nil })
+		poll.True(t, "the data is migrated", func() bool { return n.recordedFormat() == "3" && n.Ready() == nil })
 		n.expectOnly(n.consume("/", "/queue/meanwhile"), "plain")
 		d.Check(t, n.ListenerAddr("tcp"), n.ListenerAddr("admin"))
 

@@ -101,7 +101,7 @@ func (r *restoration) findMigration(ctx context.Context) (*dataformat.Migration,
 	if r.options.DataFormat != 0 && format == dataformat.Unknown {
 		format = r.options.DataFormat
 	}
-	if format == dataformat.Current {
+	if dataformat.LatestLike(format) == dataformat.Current {
 		return nil, nil
 	}
 	streams := make([]dataformat.Stream, len(r.file.Streams))

@@ -26,7 +26,11 @@ func (b *Broker) HadStoredData() bool { return b.hadStoredData }
 // SetDataFormat changes the result of DataFormat. It saves a known format in the store directory, if there is one.
 func (b *Broker) SetDataFormat(state dataformat.State) error {
 	if !b.IsExternal() && state.Format != dataformat.Unknown {
-		if err := dataformat.SaveDirectory(b.storeDir, state); err != nil {
+		saved := state
+		if b.raftJournal.isAllowed.Load() && !state.IsMigrating { // The node has joined a cluster that is being upgraded.
+			saved.Format = dataformat.LatestLike(state.Format)
+		}
+		if err := dataformat.SaveDirectory(b.storeDir, saved); err != nil {
 			return err
 		}
 	}

@@ -66,9 +66,9 @@ func Detect(r *router.Router, streams []Stream) (int, error) {
 	case slices.Contains(evidence, 1):
 		return 1, nil
 	case slices.Contains(evidence, 2):
-		return 2, nil
+		return LatestLike(2), nil
 	}
-	return LastUnnumbered, ambiguous
+	return LatestLike(LastUnnumbered), ambiguous
 }
 
 // formatOfHost returns the format in which a subject belongs to a configured virtual host, or Unknown.

@@ -22,7 +22,7 @@ type step struct {
 	// prepareDirectory changes the files of a data directory before the NATS server starts. It may be nil. It runs at
 	// each start until the migration is complete, while the other nodes of a cluster may still have the older version.
 	prepareDirectory func(dir string) error
-	// plan returns the changes to one stream.
+	// plan returns the changes to one stream. It is nil if the step only allows files that an older version would ignore.
 	plan func(s Stream, r *router.Router) (change, error)
 }
 
@@ -30,16 +30,15 @@ type step struct {
 var steps = [Current]step{
 	{changesName: func(string) bool { return true }, plan: planLongNames},
 	{changesName: escapedOrRaw.MatchString, prepareDirectory: recordServerVersion, plan: planSubjectEscapes},
-	{changesName: func(string) bool { return false }, plan: planNoChange},
+	{changesName: func(string) bool { return false }},
 }
 
-// planNoChange is the plan of a step that only allows new files, which an older version would ignore.
-func planNoChange(s Stream, _ *router.Router) (change, error) {
-	return change{
-		name:     s.Config.Name,
-		subject:  func(subject string) string { return subject },
-		consumer: func(*server.ConsumerConfig) bool { return true },
-	}, nil
+// LatestLike returns the latest format whose streams are the same as those of format.
+func LatestLike(format int) int {
+	for format != Unknown && format < Current && steps[format].plan == nil {
+		format++
+	}
+	return format
 }
 
 // change is what one step does to one stream.
@@ -98,6 +97,9 @@ func NewMigration(from int, r *router.Router, streams []Stream) (*Migration, err
 		sm := &StreamMigration{migration: m, consumerNames: make(map[string]string)}
 		current := old
 		for _, s := range steps[m.formatOf(&old.Config):] {
+			if s.plan == nil {
+				continue
+			}
 			c, err := s.plan(current, r)
 			if err != nil {
 				return nil, fmt.Errorf("stream %s: %w", old.Config.Name, err)

@@ -105,12 +105,12 @@ func TestRecordWithSeveralChunks(t *testing.T) {
 
 func TestParseState(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]State{"2\n": {Format: 2}, " 1\r\n": {Format: 1}, "0 to 2\n": {Format: 0, IsMigrating: true}} {
+	for text, want := range map[string]State{"2\n": {Format: 2}, " 1\r\n": {Format: 1}, "0 to 3\n": {Format: 0, IsMigrating: true}} {
 		if got, err := ParseState(text); got != want || err != nil || got.String() != strings.TrimSpace(text) {
 			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
 		}
 	}
-	for text, isNewer := range map[string]bool{"3": true, "2 to 3": true, "": false, "-1": false, "2 to 2": false, "1 to": false, "1\n2": false} {
+	for text, isNewer := range map[string]bool{"4": true, "3 to 4": true, "": false, "-1": false, "2 to 2": false, "1 to": false, "1\n2": false} {
 		if _, err := ParseState(text); err == nil || errors.Is(err, ErrNewer) != isNewer {
 			t.Errorf("%q: got the error %v", text, err)
 		}

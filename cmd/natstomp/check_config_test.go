@@ -123,12 +123,12 @@ func TestCheckConfigDescribesNextStart(t *testing.T) {
 		want                 string
 	}{
 		{"natstomp-format", "2\n", "", exitOK, "has the current format, 2. The next start opens it."},
-		{"natstomp-format", "1\n", "", exitOK, "has format 1. The next start migrates it to format 2"},
-		{"natstomp-format", "1 to 2\n", "", exitOK, "continues its migration to format 2"},
-		{"natstomp-format", "1\n", cluster, exitOK, "Once all nodes are upgraded, they migrate it to format 2"},
-		{"natstomp.lock", "", "", exitOK, "has format 0. The next start migrates it to format 2"},
+		{"natstomp-format", "1\n", "", exitOK, "has format 1. The next start migrates it to format 3"},
+		{"natstomp-format", "1 to 2\n", "", exitOK, "continues its migration to format 3"},
+		{"natstomp-format", "1\n", cluster, exitOK, "Once all nodes are upgraded, they migrate it to format 3"},
+		{"natstomp.lock", "", "", exitOK, "has format 0. The next start migrates it to format 3"},
 		{"natstomp.lock", "", cluster, exitOK, "refuses clients until all nodes are upgraded"},
-		{"natstomp-format", "3\n", "", 1, "has format 3, but this version of natstomp reads format 2"},
+		{"natstomp-format", "4\n", "", 1, "has format 4, but this version of natstomp reads format 3"},
 		{"notes", "", "", 1, "has JetStream data that natstomp did not write"},
 	} {
 		dir := t.TempDir()

@@ -28,7 +28,7 @@ func waitForMigration(t *testing.T, nodes []*testserver.Server) {
 	t.Helper()
 	for _, node := range nodes {
 		poll.UntilCleanedUp(t, time.Minute, func() error { // A killed node keeps its lease for a while.
-			if format := formatOf(node); format != "2" {
+			if format := formatOf(node); format != "3" {
 				return fmt.Errorf("%s has the format %q", node.StoreDir(), format)
 			}
 			return nil
@@ -76,7 +76,7 @@ func TestCrashDuringMigration(t *testing.T) {
 
 			nodes = append(nodes, start(2))
 			poll.True(t, "the migration begins", func() bool { return formatOf(nodes[0]) != "1" })
-			for kills := 0; kills < 2 && formatOf(nodes[0]) != "2"; kills++ {
+			for kills := 0; kills < 2 && formatOf(nodes[0]) != "3"; kills++ {
 				killDuringMigration(t, nodes, killCount)
 			}
 			waitForMigration(t, nodes)
@@ -94,7 +94,7 @@ func TestCrashDuringMigration(t *testing.T) {
 func killDuringMigration(t *testing.T, nodes []*testserver.Server, count int) {
 	poll.UntilCleanedUp(t, time.Minute, func() error {
 		copies, _ := filepath.Glob(filepath.Join(nodes[0].StoreDir(), "jetstream", "*", "streams", "natstomp_migration_*"))
-		if len(copies) == 0 && formatOf(nodes[0]) != "2" {
+		if len(copies) == 0 && formatOf(nodes[0]) != "3" {
 			return errors.New("the migration does not continue")
 		}
 		return nil

@@ -13,7 +13,7 @@ import (
 func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
 	t.Parallel()
 	for change, want := range map[string]string{
-		"echo 3 >":  "has format 3, but this version of natstomp reads format 2",
+		"echo 4 >":  "has format 4, but this version of natstomp reads format 3",
 		"echo 1x >": "is damaged",
 		": >":       "is damaged",
 		"rm":        "has data but no file natstomp-format",

@@ -18,9 +18,16 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
+func TestMain(m *testing.M) {
+	if rig.IsSubprocess() { // TestFailedJournalStopsNode leaves servers that cannot stop.
+		m.Run()
+		return
+	}
+	goleak.VerifyTestMain(m, natstest.KnownLeaks...)
+}
 
 func testConfig(t *testing.T) broker.Config {
 	t.Helper()

@@ -17,3 +17,6 @@ func HasLoggedDiskFailure(b *Broker) bool { return b.serverLog.diskFailure.Load(
 
 // BarrierConn returns the connection on which a cluster node responds to barriers.
 func BarrierConn(b *Broker) *nats.Conn { return b.cluster.barrierConn }
+
+// MayUseJournal reports whether the format of a cluster node's data allows a journal.
+func MayUseJournal(b *Broker) bool { return b.raftJournal.isAllowed.Load() }

@@ -20,7 +20,7 @@ func TestServerSyncErrorFailsSyncer(t *testing.T) {
 			t.Fatal(err)
 		}
 		log := &serverLogAdapter{log: slog.New(slog.DiscardHandler)}
-		log.syncer.Store(s)
+		log.syncFailure.Store(&s.Failure)
 		log.Errorf("Critical write error: %v", &fs.PathError{Op: "write", Path: "1.blk", Err: syscall.ENOSPC})
 		if err := s.Err(); err != nil {
 			t.Errorf("a full disk: got %v, want no sync error", err)

@@ -2,6 +2,7 @@ package fsync
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -316,7 +317,7 @@ func FuzzParseJournal(f *testing.F) {
 		f.Add(tails, []byte("a lap ID\xff\xff\xff\xff"))
 	}
 	f.Fuzz(func(t *testing.T, tails, rest []byte) {
-		j, content := journal{lapID: [lapIDBytes]byte([]byte("a lap ID"))}, make([]byte, pageBytes)
+		j, content := journal{lapID: binary.LittleEndian.Uint64([]byte("a lap ID"))}, make([]byte, pageBytes)
 		copy(content, j.appendBatch([]byte(journalMagic), make([]byte, 8)))
 		for path := range parseJournal(append(j.appendBatch(content, tails), rest...)).tailsByPath {
 			if !filepath.IsLocal(path) {

@@ -1,6 +1,7 @@
 package fsync
 
 import (
+	"context"
 	"errors"
 	"runtime"
 	"sync"
@@ -18,9 +19,9 @@ import (
 // LogSyncer syncs the Raft logs of a cluster node. Each log has its own [Log]. It is safe for concurrent use.
 type LogSyncer struct {
 	*Failure
-	dir  string // the "jetstream" directory
-	stop chan struct{}
-	wg   sync.WaitGroup
+	dir        string // the "jetstream" directory
+	stopSaving context.CancelFunc
+	wg         sync.WaitGroup
 
 	// writeMu is held while a round is written, and guards the three fields below. Lock it before mu.
 	writeMu       sync.Mutex
@@ -45,7 +46,7 @@ func NewLogSyncer(dir string, failure *Failure) (*LogSyncer, error) {
 	if !canHaveJournal(dir) {
 		return nil, errors.ErrUnsupported
 	}
-	s := &LogSyncer{Failure: failure, dir: dir, stop: make(chan struct{}), active: &journal{}, spare: &journal{}}
+	s := &LogSyncer{Failure: failure, dir: dir, active: &journal{}, spare: &journal{}}
 	firstLap := newLapID()
 	if err := s.active.open(dir, journalPath, failure, firstLap); err != nil {
 		return nil, err
@@ -53,13 +54,15 @@ func NewLogSyncer(dir string, failure *Failure) (*LogSyncer, error) {
 	if err := s.spare.open(dir, secondJournalPath, failure, firstLap+1); err != nil {
 		return nil, errors.Join(err, s.active.close())
 	}
-	s.wg.Go(s.saveOffsets)
+	ctx, cancel := context.WithCancel(context.Background())
+	s.stopSaving = cancel
+	s.wg.Go(func() { s.saveOffsets(ctx) })
 	return s, nil
 }
 
 // Stop syncs the logs and removes the journal. After a failure, both files stay for ReplayJournal.
 func (s *LogSyncer) Stop() error {
-	close(s.stop)
+	s.stopSaving()
 	s.wg.Wait()
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -67,7 +70,7 @@ func (s *LogSyncer) Stop() error {
 	return errors.Join(s.active.close(), s.spare.close())
 }
 
-func (s *LogSyncer) saveOffsets() {
+func (s *LogSyncer) saveOffsets(ctx context.Context) {
 	ticker := time.NewTicker(backgroundSyncInterval)
 	defer ticker.Stop()
 	for {
@@ -76,7 +79,7 @@ func (s *LogSyncer) saveOffsets() {
 			s.writeMu.Lock()
 			_ = s.active.saveOffset() // The next append reports the error.
 			s.writeMu.Unlock()
-		case <-s.stop:
+		case <-ctx.Done():
 			return
 		}
 	}

@@ -123,7 +123,7 @@ func New(cfg Config) *Client {
 	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 	cfg.Broker.DataConn.IsResponse = isPubAck
 	cfg.Broker.BeforeAPIRequests(c.settleHeldAcks)
-	if !cfg.Broker.IsShared() {
+	if !cfg.Broker.IsExternal() {
 		cfg.Broker.AfterListStreams(c.hideHeldAcks)
 	}
 	c.batchIDGenerator.prefix, c.messageIDGenerator.prefix = rand.Text()+"-", rand.Text()+"-"
@@ -140,6 +140,7 @@ func (c *Client) Start() {
 	c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.handleReconnect) })
 	// Subscribing fails only if the connection is closed.
 	c.dueTimers.handoverSub, _ = c.cfg.Broker.ControlConn.QueueSubscribe(handoverSubject, "nodes", c.acceptHandover)
+	c.cfg.Broker.RespondToNodes(heldAcksSubject, c.respondWithHeldAcks)
 }
 
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have

@@ -25,10 +25,10 @@
 // A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go). An
 // operator can pause either kind (pause.go).
 //
-// Acks and nacks go through the Client (ack.go), which may hold back a queue's newest acks (held_ack.go). It also keeps
-// the due times of delayed messages and retries (postpone.go). When a Subscription stops, it cancels its pulls and
-// requeues all unacked messages in stream order (requeue.go). A pull that cannot be canceled is watched until it ends
-// (abandoned_pull.go).
+// Acks and nacks go through the Client (ack.go), which may hold back a queue's newest acks (held_ack.go and
+// settle.go). It also keeps the due times of delayed messages and retries (postpone.go). When a Subscription stops, it
+// cancels its pulls and requeues all unacked messages in stream order (requeue.go). A pull that cannot be canceled is
+// watched until it ends (abandoned_pull.go).
 //
 // # Reading without a consumer
 //

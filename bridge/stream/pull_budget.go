@@ -77,7 +77,7 @@ func (p *pullLoop) sendNextPull() {
 		return
 	}
 	p.openPulls = openPulls{next.kind, p.outstandingMessages + next.messages, p.outstandingBytes + next.bytes}
-	if err := p.client.cfg.Broker.ControlConn.PublishRequest(p.pullSubject(), p.inbox, p.encodePullRequest(next)); err != nil {
+	if err := p.consumer.sendPull(p.pullSubject(), p.inbox, p.encodePullRequest(next)); err != nil {
 		p.subtractOutstanding(next.messages, next.bytes)
 		p.retryTimer = time.After(pullRetryDelay)
 		return

@@ -225,17 +225,40 @@ func TestAcksAreCollected(t *testing.T) {
 				t.Fatalf("%d acks are held, want %d", tr.QueueLength("trickle"), wantHeld)
 			}
 		}
-		pass(1, 0)
-		pass(3, 3)
+		pass(1, 1)
+		pass(3, 3) // The first ack has left with a pull.
 		time.Sleep(15 * time.Millisecond)
 		pass(2, 5)
 		time.Sleep(5 * time.Millisecond)
+		pass(0, 1) // The newest ack keeps the queue from becoming empty.
+		time.Sleep(979 * time.Millisecond)
+		pass(0, 1)
+		time.Sleep(time.Millisecond)
 		pass(0, 0)
-		pass(11, 11)
+		pass(12, 11)
 		pass(1, 0)
 		pass(4, 4)
 		if info, err := tr.Streams.StreamInfo(t.Context(), queue.StreamName("trickle")); err != nil || info.State.Msgs != 0 {
 			t.Errorf("a request has seen acked messages: %+v, %v", info, err)
+		}
+	})
+}
+
+// TestHeldAckTravelsWithPull checks that a trickle of messages needs no separate acks in a cluster.
+func TestHeldAckTravelsWithPull(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.sub.CollectAcks()
+		acks := tr.SubscribeNative("$JS.ACK.>")
+		tr.passMessage()
+		for range 5 {
+			time.Sleep(400 * time.Millisecond)
+			tr.passMessage()
+			tr.expectLengths(0, 1)
+			if m, err := acks.NextMsg(time.Millisecond); err != nil || !strings.HasPrefix(string(m.Data), "+NXT {") {
+				t.Fatalf("got %v and the error %v, want an ack with a pull", m, err)
+			}
 		}
 	})
 }

@@ -17,7 +17,8 @@
 #                     builds the commit or tag PREVIOUS, and upgrades a cluster from it to this tree, node by node, with
 #                     the load and the checks of the fault test (needs Linux and the git history; takes a few minutes)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
-#                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
+#                     fault test with power cuts and full disks, and cuts the power of whole clusters (needs Linux,
+#                     root, e2fsprogs and xfsprogs)
 # make judges         records again how ActiveMQ and RabbitMQ respond, migrates messages from both, and compares
 #                     them with natstomp on random sequences (needs Debian's activemq, libxstream-java,
 #                     libjettison-java and rabbitmq-server)

@@ -3,6 +3,8 @@ package cluster_test
 import (
 	"bytes"
 	"errors"
+	"io/fs"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,26 +22,56 @@ import (
 
 const (
 	diskSize = 1 << 30
-	// ext4Shutdown is the ioctl EXT4_IOC_SHUTDOWN. With the flag withoutFlush, the file system drops all data and
-	// metadata that it has not written yet.
-	ext4Shutdown = 0x8004587d
-	withoutFlush = 2
+	// shutdownIoctl is both EXT4_IOC_SHUTDOWN and XFS_IOC_GOINGDOWN. With the flag withoutFlush, the file system drops
+	// all data and metadata that it has not written yet.
+	shutdownIoctl = 0x8004587d
+	withoutFlush  = 2
 )
 
-// disk is an ext4 file system in an image file. It needs root.
+// disk is a file system in an image file. It needs root.
 type disk struct{ image, dir string }
 
-// newDisk mounts an empty disk until the test ends.
+// newDisk mounts an empty disk with ext4 until the test ends.
 func newDisk(t *testing.T) *disk {
+	t.Helper()
+	return newDiskWith(t, "ext4")
+}
+
+// newDiskWith is like newDisk, for the file system "ext4" or "xfs".
+func newDiskWith(t *testing.T, fileSystem string) *disk {
 	t.Helper()
 	d := &disk{image: filepath.Join(natstest.StoreDir(t), "image"), dir: t.TempDir()}
 	must(t, os.WriteFile(d.image, nil, 0o600))
 	must(t, os.Truncate(d.image, diskSize))
-	run(t, "mkfs.ext4", "-q", "-m", "0", d.image)
+	if fileSystem == "xfs" {
+		run(t, "mkfs.xfs", "-q", d.image)
+	} else {
+		run(t, "mkfs.ext4", "-q", "-m", "0", d.image)
+	}
 	run(t, "mount", "-o", "loop", d.image, d.dir)
 	// Unmounting also detaches the loop device. If the test process was killed, a node may still be using the disk.
 	runAtExit(t, `mountpoint -q "$0" && { fsfreeze --unfreeze "$0"; umount --lazy "$0"; }`, d.dir)
 	return d
+}
+
+// writeBack writes each file to the disk with the given probability, and then commits the file system's own journal.
+// The kernel may do both at any time.
+func (d *disk) writeBack(t *testing.T, probability float64) {
+	t.Helper()
+	// Errors are expected, because a running node removes files.
+	_ = filepath.WalkDir(d.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || rand.Float64() >= probability {
+			return nil
+		}
+		if file, err := os.Open(path); err == nil {
+			defer file.Close()
+			must(t, unix.SyncFileRange(int(file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER))
+		}
+		return nil
+	})
+	unrelated, err := os.CreateTemp(d.dir, "unrelated")
+	must(t, err)
+	must(t, errors.Join(unrelated.Sync(), unrelated.Close()))
 }
 
 // cutPower discards everything that has not been synced. The disk is unusable until restorePower.
@@ -48,7 +80,7 @@ func (d *disk) cutPower(t *testing.T) {
 	dir, err := os.Open(d.dir)
 	must(t, err)
 	defer dir.Close()
-	must(t, unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, withoutFlush))
+	must(t, unix.IoctlSetPointerInt(int(dir.Fd()), shutdownIoctl, withoutFlush))
 }
 
 // restorePower mounts the disk again. No process may be using it.

@@ -84,7 +84,7 @@ func greetingTLSConfig(opts *server.Options, address string) *tls.Config {
 	}
 	c := opts.Cluster.TLSConfig.Clone()
 	c.ServerName = host
-	c.InsecureSkipVerify = true // VerifyConnection replaces the usual check, which allows only one name.
+	c.InsecureSkipVerify = true //nolint:gosec // VerifyConnection replaces the usual check, which allows only one name.
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
 		if !slices.ContainsFunc(names, func(name string) bool { return leaf.VerifyHostname(name) == nil }) {

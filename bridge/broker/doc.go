@@ -10,8 +10,9 @@
 //   - The embedded server: embedded.go, server_version.go, jetstream_lock.go, readahead.go and inspect.go.
 //   - Its store: group_commit.go, disk.go, disk_alarm.go, damage.go, health.go, incomplete_batch.go, watermarks.go,
 //     store_scan.go, block_size.go and lock_unix.go.
-//   - A cluster of embedded servers: cluster.go, cluster_options.go, raft_journal.go, node_requests.go and
-//     fast_failover.go.
+//   - A cluster of embedded servers: cluster.go, cluster_options.go, raft_journal.go, node_requests.go,
+//     heartbeats.go, yield_leaders.go and fast_failover.go.
+//   - Which nodes may join it: members.go, identity.go, admission.go and greeting.go.
 //   - The replicas of a cluster node after a crash: cluster_hold.go, cluster_gaps.go and cluster_verdict.go.
 //   - An external server: external.go, conn_group.go and jetstream_probe.go.
 //

@@ -21,13 +21,16 @@ const (
 	storeScanInterval = time.Second
 )
 
-// startStoreScans adjusts the queues and Raft logs of a verified server until stop is called: see block_size.go and
-// raft_journal.go. A store works with the server's own settings until it is found.
+// startStoreScans adjusts the queues and Raft logs of a verified server until stop is called: see block_size.go,
+// raft_journal.go and heartbeats.go. A store works with the server's own settings until it is found.
 func (b *Broker) startStoreScans(memoryLimit int64) (stop func()) {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	if b.hasVerifiedServer() {
 		wg.Go(func() { b.scanStores(ctx, newBlockSizer(memoryLimit)) })
+	}
+	if b.hasVerifiedServer() && b.IsCluster() {
+		wg.Go(func() { bundleHeartbeats(ctx, b.srv) })
 	}
 	return func() {
 		cancel()

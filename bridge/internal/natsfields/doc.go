@@ -3,7 +3,7 @@
 //
 // fields.go lists every field with its type, and checks the list against the linked server when the program starts. If
 // [Check] returns an error, the functions of this package find no store and no Raft group. server.go finds them,
-// store.go and consumer.go act on them, and timers.go sets the Raft timers.
+// store.go and consumer.go act on them, and timers.go on the Raft timers.
 //
 // A matching field can still have another meaning. Callers therefore change stores only with a verified version of the
 // server. docs/nats-server.md lists the assumptions.

@@ -39,6 +39,9 @@ var (
 	consumerNode  = declare[consumer, server.RaftNode]("node")
 	consumerStore = declare[consumer, server.ConsumerStore]("store")
 
+	raftMu       = declare[raft, sync.RWMutex]("RWMutex")
+	raftActiveAt = declare[raft, time.Time]("active")
+
 	storeMu         = declare[fileStore, sync.RWMutex]("mu")
 	storeInfo       = declare[fileStore, server.FileStreamInfo]("cfg")
 	storeConfig     = declare[fileStore, server.FileStoreConfig]("fcfg")

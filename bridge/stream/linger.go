@@ -11,8 +11,9 @@ import (
 // pull, which asks for all of the receiver's credit and stays open for lingerTime.
 //
 // A lingering pull is never canceled, because it soon ends by itself. Stop waits for its end. A subscription that joins
-// the queue waits too, and also for the requeue that Stop performs. With shared NATS, other nodes may have
-// subscriptions, so no pull lingers.
+// the queue waits too, and also for the requeue that Stop performs. In a cluster, a pull also costs a
+// Raft entry. Other nodes may have subscriptions there, but JetStream serves waiting pulls in turn, so none is waiting
+// while this one gets every delivery. With external NATS, no pull lingers.
 
 const (
 	lingerTime = 20 * time.Millisecond
@@ -21,13 +22,19 @@ const (
 	minTrickleLength = 8
 )
 
-// trickle counts the consecutive deliveries that left no backlog and followed each other within lingerTime.
+// trickle counts the consecutive deliveries that left no backlog and followed each other within lingerTime. It starts
+// again if another subscription has had a delivery.
 type trickle struct {
-	length int
-	lastAt time.Time
+	length          int
+	lastAt          time.Time
+	lastConsumerSeq uint64
 }
 
 func (t *trickle) recordDelivery(info *message.DeliveryInfo, now time.Time) {
+	if info.ConsumerSequence != t.lastConsumerSeq+1 {
+		t.length = 0
+	}
+	t.lastConsumerSeq = info.ConsumerSequence
 	switch {
 	case info.DeliveryCount > 1:
 		// If a pull expires just when JetStream has picked a message for redelivery, that message goes behind the
@@ -35,16 +42,18 @@ func (t *trickle) recordDelivery(info *message.DeliveryInfo, now time.Time) {
 		*t = trickle{}
 	case info.NumPending > 0:
 	case now.Sub(t.lastAt) < lingerTime:
-		*t = trickle{t.length + 1, now}
+		t.length++
+		t.lastAt = now
 	default:
-		*t = trickle{1, now}
+		t.length = 1
+		t.lastAt = now
 	}
 }
 
 // shouldLinger reports whether the next pull should linger if the subscription is alone.
 func (s *Subscription) shouldLinger() bool {
 	t := &s.turn.trickle
-	return t.length >= minTrickleLength && time.Since(t.lastAt) < lingerTime && s.consumer.IsDispatchable && !s.client.cfg.Broker.IsShared()
+	return t.length >= minTrickleLength && time.Since(t.lastAt) < lingerTime && s.consumer.IsDispatchable && !s.client.cfg.Broker.IsExternal()
 }
 
 // endLingeringUnlessPulling is called after an attempt to send a pull.

@@ -63,7 +63,8 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
 	for _, address := range cfg.Routes {
 		opts.Routes = append(opts.Routes, routeURL(cfg, address))
 	}
-	opts.SyncAlways, opts.SyncInterval = true, time.Second
+	opts.SyncAlways = true
+	opts.SyncInterval = clusterSyncInterval
 	// Broker.HandOverLeadership uses lame duck mode, but ends it long before the server would close connections.
 	opts.LameDuckGracePeriod, opts.LameDuckDuration = time.Hour, 2*time.Hour
 	addClusterUsers(opts)

@@ -17,10 +17,14 @@ import (
 const (
 	// logSyncInterval is how often nats-server still syncs a journaled log. The same timer closes its idle files.
 	logSyncInterval = 10 * time.Minute
-	// smallQueueSyncInterval applies to a queue with one block, which is rebuilt from its Raft log after a crash. A
-	// larger queue keeps clusterSyncInterval, because the same timer compacts its older blocks. Until then, a crash can
-	// bring back their deleted messages.
-	smallQueueSyncInterval, clusterSyncInterval = time.Minute, time.Second
+	// A queue is rebuilt from its Raft log after a crash, so one whose messages only pass through is synced rarely.
+	passingSyncInterval = time.Minute
+	// backlogSyncInterval applies once a message has waited that long, because a backup of a data directory ignores
+	// the Raft logs.
+	backlogSyncInterval = 3 * time.Second
+	// clusterSyncInterval applies to all other stores, and to a queue with several blocks. The same timer compacts the
+	// older blocks, and until then a crash can bring back their deleted messages.
+	clusterSyncInterval = time.Second
 )
 
 // raftJournal is the journal of a cluster node.
@@ -83,10 +87,17 @@ func (b *Broker) reduceQueueSyncs(queues map[string]natsfields.Store) {
 	for name, store := range queues {
 		// No start reads that file: see nodestore.DiscardConsumerStates.
 		natsfields.StopSavingPosition(b.srv, name, nodestore.QueueConsumerName)
-		if store.BlockCount() > 1 {
-			store.SetSyncInterval(clusterSyncInterval)
-		} else {
-			store.SetSyncInterval(smallQueueSyncInterval)
-		}
+		store.SetSyncInterval(queueSyncInterval(store.BlockCount(), store.OldestAt()))
 	}
+}
+
+// queueSyncInterval returns how often nats-server should sync a queue. oldestAt is zero if the queue is empty.
+func queueSyncInterval(blockCount int, oldestAt time.Time) time.Duration {
+	switch {
+	case blockCount > 1:
+		return clusterSyncInterval
+	case !oldestAt.IsZero() && time.Since(oldestAt) >= backlogSyncInterval:
+		return backlogSyncInterval
+	}
+	return passingSyncInterval
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -29,19 +30,18 @@ func (b *Broker) hasKnownMinorVersion() bool {
 	return slices.ContainsFunc(verifiedServerVersions, func(v string) bool { return strings.HasPrefix(v, prefix) })
 }
 
-// checkServerVersion warns about a server that is not verified. It refuses another minor version in a cluster, where a
-// node would be safe neither with the workarounds of package nodestore nor without them.
+// checkServerVersion warns about a server that is not verified. A cluster node refuses another minor version, with
+// which it would be safe neither with the workarounds of package nodestore nor without them. It also refuses a server
+// that lacks a private field, because it could not keep a damaged replica from leading.
 func (b *Broker) checkServerVersion(isCluster bool) error {
 	verified := strings.Join(verifiedServerVersions, " or ")
-	if isCluster && !b.hasKnownMinorVersion() {
-		return fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified)
-	}
-	if err := natsfields.Check(); err != nil {
-		b.log.Warn("this nats-server version lacks a field; backlogs need more memory, or recovery from failures is slower", "err", err)
+	mismatch := natsfields.Check()
+	if isCluster && (mismatch != nil || !b.hasKnownMinorVersion()) {
+		return errors.Join(fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified), mismatch)
 	}
 	if !b.hasVerifiedServer() {
 		b.log.Warn("embedded NATS server version is not verified; natstomp may be much slower and need more memory",
-			"version", b.serverVersion, "verified", verified)
+			"version", b.serverVersion, "verified", verified, "missing_fields", mismatch)
 	}
 	return nil
 }

@@ -84,7 +84,8 @@ func (m *yieldingMember) update(node server.RaftNode, successorIDs []string) {
 		})
 		if len(successors) >= node.QuorumNeeded() && time.Now().After(m.mayLeadUntil) {
 			m.setObserver(node, true)
-			_ = node.StepDown(successors[rand.IntN(len(successors))]) // It fails only if this node is not the leader.
+			successor := successors[rand.IntN(len(successors))] //nolint:gosec // Spreading the leaders needs no secure randomness.
+			_ = node.StepDown(successor)                        // It fails only if this node is not the leader.
 		}
 	case hasOtherLeader(node):
 		m.setObserver(node, true)

@@ -141,6 +141,29 @@ func TestRemovalsAreReportedAtOnce(t *testing.T) {
 	}
 }
 
+func TestShorterSyncIntervalBeginsAtOnce(t *testing.T) {
+	t.Parallel()
+	srv, js := startServer(t) // It syncs every two minutes.
+	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"}); err != nil {
+		t.Fatal(err)
+	}
+	store, _ := AsStore(StreamStore(srv, "S"))
+	ack, err := js.Publish(t.Context(), "S", nil)
+	if err != nil || store.OldestAt().IsZero() || store.BlockCount() != 1 {
+		t.Fatalf("got %v, the oldest message at %v and %d blocks", err, store.OldestAt(), store.BlockCount())
+	}
+	// A sync also clears the note that the first message has moved.
+	firstMoved, fieldErr := findField[fileStore, bool]("firstMoved")
+	if _, err := StreamStore(srv, "S").RemoveMsg(ack.Sequence); errors.Join(err, fieldErr) != nil || !store.OldestAt().IsZero() {
+		t.Fatalf("got %v, %v and the oldest message at %v", err, fieldErr, store.OldestAt())
+	}
+	if !firstMoved.readLocked(store.files, storeMu) {
+		t.Fatal("the store has synced by itself")
+	}
+	store.SetSyncInterval(time.Minute)
+	poll.True(t, "the store has synced", func() bool { return !firstMoved.readLocked(store.files, storeMu) })
+}
+
 func TestReplicatedConsumerStopsSavingPosition(t *testing.T) {
 	t.Parallel()
 	servers, js := startCluster(t)

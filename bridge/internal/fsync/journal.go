@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Syncing an append costs a disk write for each file, and then a commit of the file system's own journal. The Syncer
@@ -48,6 +49,8 @@ const (
 	anchorBytes = 30
 	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly.
 	maxTailBytes, maxBatchBytes = 64 << 10, 2 << 20
+	// maxPacedSyncs is how many blocks a paced checkpoint syncs at a time.
+	maxPacedSyncs = 2
 )
 
 var checksumTable = crc32.MakeTable(crc32.Castagnoli)
@@ -74,6 +77,8 @@ type journal struct {
 	batch       []byte            // a buffer for commitJournal
 	blocks      map[string]fileID // the blocks that have tails in this lap, by path
 	asyncSyncer asyncSyncer
+	// isPaced makes a checkpoint sync few blocks at a time, which leaves the disk to the appends. It needs no lock.
+	isPaced atomic.Bool
 }
 
 // OpenJournal creates the journal with its full size, and starts to use it. ReplayJournal must have run before the
@@ -287,8 +292,15 @@ func (j *journal) startLap(id uint64) error {
 // checkpoint syncs the blocks that have tails. If it succeeds, the tails are no longer needed. The caller must hold
 // j.mu, and the errors of all other syncs of these blocks must have been recorded.
 func (j *journal) checkpoint() error {
-	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(j.blocks))); err != nil {
-		return err
+	for paths := slices.Collect(maps.Keys(j.blocks)); len(paths) > 0; {
+		count := len(paths)
+		if j.isPaced.Load() {
+			count = min(count, maxPacedSyncs)
+		}
+		if err := j.asyncSyncer.syncPaths(paths[:count]); err != nil {
+			return err
+		}
+		paths = paths[count:]
 	}
 	// A block that was replaced or removed could return after a power cut, without its tails.
 	changedDirs := make(map[string]bool)

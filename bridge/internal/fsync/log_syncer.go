@@ -34,10 +34,16 @@ type LogSyncer struct {
 
 // logRound is one write of the journal.
 type logRound struct {
+	*roundBuffers
+	done chan struct{}
+}
+
+type roundBuffers struct {
 	tails  []byte
 	blocks map[string]fileID // the zero fileID for a block whose tails are canceled
-	done   chan struct{}
 }
+
+var roundBufferPool = sync.Pool{New: func() any { return &roundBuffers{blocks: make(map[string]fileID)} }}
 
 // NewLogSyncer creates two journal files of JournalBytes in dir, the "jetstream" directory of a server. ReplayJournal
 // must have run before the server started. It returns errors.ErrUnsupported on a platform or file system that can have
@@ -66,7 +72,7 @@ func (s *LogSyncer) Stop() error {
 	s.wg.Wait()
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	s.checkpoint.Wait()
+	s.finishCheckpoint()
 	return errors.Join(s.active.close(), s.spare.close())
 }
 
@@ -93,7 +99,8 @@ func (s *LogSyncer) commit(path string, id fileID, offset int64, data []byte) (i
 	s.mu.Lock()
 	isWriter := s.next == nil
 	if isWriter {
-		s.next = &logRound{blocks: make(map[string]fileID), done: make(chan struct{})}
+		s.next = &logRound{done: make(chan struct{})}
+		s.next.roundBuffers, _ = roundBufferPool.Get().(*roundBuffers)
 	}
 	round := s.next
 	if len(data) > 0 && len(round.tails) > maxBatchBytes {
@@ -121,14 +128,27 @@ func (s *LogSyncer) writeRound(round *logRound) {
 	if !s.active.hasRoom(len(round.tails)) {
 		s.switchFiles()
 	}
+	if !s.active.hasRoom(JournalBytes / 3) { // The spare is needed soon.
+		s.spare.isPaced.Store(false)
+	}
 	_ = s.record(s.active.writeRound(round.tails, round.blocks)) // The callers of commit report the error.
+	round.tails = round.tails[:0]
+	clear(round.blocks)
+	roundBufferPool.Put(round.roundBuffers)
+}
+
+// finishCheckpoint completes the checkpoint of the spare at full speed. The caller holds s.writeMu.
+func (s *LogSyncer) finishCheckpoint() {
+	s.spare.isPaced.Store(false)
+	s.checkpoint.Wait()
 }
 
 // switchFiles continues in the spare file, and starts the checkpoint of the full one. The caller holds s.writeMu.
 func (s *LogSyncer) switchFiles() {
-	s.checkpoint.Wait()
+	s.finishCheckpoint()
 	full := s.active
 	s.active = s.spare
 	s.spare = full
+	full.isPaced.Store(true)
 	s.checkpoint.Go(func() { _ = s.record(full.restart()) }) // The next append reports the error.
 }

@@ -29,6 +29,9 @@ type Log struct {
 	file *os.File
 }
 
+// stackTailBytes is the size up to which a tail needs no allocation.
+const stackTailBytes = 2 << 10
+
 // NewLog returns the Log for the directory of a Raft group. It does not touch the disk.
 func (s *LogSyncer) NewLog(groupDir string) *Log {
 	return &Log{syncer: s, blocks: trackedDir{path: filepath.Join(groupDir, blockDirName), shouldSync: isBlockFile}}
@@ -39,7 +42,7 @@ func (l *Log) SyncAppend(seq uint64, length int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	offset := l.safeBytes - anchorBytes
-	data := make([]byte, anchorBytes+min(length, maxTailBytes))
+	data := append(make([]byte, 0, stackTailBytes), make([]byte, anchorBytes+min(length, maxTailBytes))...)
 	// The entry is elsewhere if it has started a new block, or if a compaction is running.
 	if !l.read(data, offset) || binary.LittleEndian.Uint64(data[anchorBytes+4:]) != seq {
 		return l.syncFiles()

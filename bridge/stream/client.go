@@ -79,6 +79,7 @@ type Client struct {
 
 	bufferedAckSender  resend.Sender // acks and nacks that wait for NATS to reconnect
 	recentAcks         recentAcks
+	emptiedAt          atomic.Pointer[time.Time] // see takeEmptyingTurn
 	dueTimers          dueTimers
 	serverClosing      atomic.Bool // see SetServerClosing
 	backlogReadLimiter readLimiter

@@ -11,8 +11,11 @@ import (
 )
 
 const (
-	// maxAckHold is the longest time for which the newest ack of a queue is held back.
+	// maxAckHold is how long the newest ack of a queue is held back.
 	maxAckHold = time.Second
+	// A cluster node lets one queue become empty per minClusterEmptyingInterval. The other queues keep their newest ack
+	// for up to maxClusterAckHold, which must stay well below broker.FastAckWait.
+	minClusterEmptyingInterval, maxClusterAckHold = 250 * time.Millisecond, 4 * time.Second
 	// maxCollectTime is how long a cluster node collects the acks of a busy queue.
 	maxCollectTime = 20 * time.Millisecond
 	// maxSettleTime and maxClusterSettleTime limit the wait for held acks. A slow disk needs seconds to replace the
@@ -101,14 +104,25 @@ func (st *Stream) releaseAcks() {
 	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.isCollecting || !h.keepsNewest {
+	switch {
+	case len(h.subjects) == 0:
+	case h.isCollecting && h.keepsNewest:
+		newest := h.takeNewest()
+		h.send(st.client)
+		h.subjects = append(h.subjects, newest)
+		st.startAckTimer(maxAckHold - maxCollectTime)
+	case h.isCluster && h.keepsNewest && time.Since(h.ackedAt) < maxClusterAckHold && !st.client.takeEmptyingTurn():
+		st.startAckTimer(min(maxAckHold, maxClusterAckHold-time.Since(h.ackedAt)))
+	default:
 		h.flush(st.client)
-		return
 	}
-	newest := h.takeNewest()
-	h.send(st.client)
-	h.subjects = append(h.subjects, newest)
-	st.startAckTimer(maxAckHold - maxCollectTime)
+}
+
+// takeEmptyingTurn reports whether another queue of a cluster node may become empty now.
+func (c *Client) takeEmptyingTurn() bool {
+	last := c.emptiedAt.Load()
+	isDue := last == nil || time.Since(*last) >= minClusterEmptyingInterval
+	return isDue && c.emptiedAt.CompareAndSwap(last, new(time.Now()))
 }
 
 // takeNewest removes the newest of the held acks, and returns its subject. The caller holds h.mu.

@@ -31,13 +31,16 @@ type heldAcksSummary struct {
 }
 
 // settleHeldAcks is called before a request to the JetStream API. It settles the streams that the request's subject
-// names. The other nodes do so only for the state of a queue, with which every operation on it begins.
+// names. The other nodes do so only before a queue is deleted, and before its state is read, with which every other
+// operation on it begins.
 func (c *Client) settleHeldAcks(apiSubject string) {
 	for token := range strings.SplitSeq(apiSubject, ".") {
 		c.settleNamed(token)
 	}
-	if _, name, isInfo := strings.Cut(apiSubject, "STREAM.INFO."); isInfo && strings.HasPrefix(name, fsync.QueueStreamPrefix) {
-		c.cfg.Broker.AskNodes(heldAcksSubject, []byte(name), maxClusterSettleTime)
+	for _, request := range []string{"STREAM.INFO.", "STREAM.DELETE."} {
+		if _, name, _ := strings.Cut(apiSubject, request); strings.HasPrefix(name, fsync.QueueStreamPrefix) {
+			c.cfg.Broker.AskNodes(heldAcksSubject, []byte(name), maxClusterSettleTime)
+		}
 	}
 }
 
@@ -91,7 +94,7 @@ func (c *Client) summarizeHeldAcks() map[string]heldAcksSummary {
 			held, _ := message.ParseAckSubject(h.subjects[0])
 			summary.OnlySeq = held.Sequence
 		}
-		if h.maxSeq > 0 && (!h.isCluster || time.Since(h.ackedAt) < maxSettleTime) {
+		if h.maxSeq > 0 && (!h.isCluster || time.Since(h.ackedAt) < maxClusterAckHold+maxSettleTime) {
 			summaries[st.Name] = summary
 		}
 		h.mu.Unlock()

@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -36,8 +37,12 @@ func startTrickle(t *testing.T, settings queue.Settings) *trickle {
 }
 
 func (tr *trickle) subscribe() (c *bridgetest.Consumer, sub *stream.Subscription, unsubscribe func()) {
+	return tr.subscribeTo(destination)
+}
+
+func (tr *trickle) subscribeTo(name string) (c *bridgetest.Consumer, sub *stream.Subscription, unsubscribe func()) {
 	c = bridgetest.NewConsumer(100)
-	sub = tr.Subscribe(destination, c)
+	sub = tr.Subscribe(name, c)
 	sub.Wake()
 	unsubscribe = sync.OnceFunc(func() {
 		c.Close()
@@ -52,6 +57,10 @@ func (tr *trickle) passMessage() { tr.passBody("passed") }
 
 func (tr *trickle) passBody(body string) {
 	tr.MustSend(destination, body)
+	tr.ackNextMessage()
+}
+
+func (tr *trickle) ackNextMessage() {
 	tr.consumer.NextMessage(tr.T)
 	if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
 		tr.T.Fatal(err)
@@ -244,6 +253,33 @@ func TestAcksAreCollected(t *testing.T) {
 	})
 }
 
+// TestQueuesBecomeEmptyInTurn acks the last message of many queues of a cluster node at once.
+func TestQueuesBecomeEmptyInTurn(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		const queueCount = 10
+		tr := startTrickle(t, queue.Settings{})
+		for i := range queueCount {
+			name := fmt.Sprint("/queue/q", i)
+			tr.consumer, tr.sub, _ = tr.subscribeTo(name)
+			tr.sub.CollectAcks()
+			tr.MustSend(name, "passed")
+			tr.ackNextMessage()
+		}
+		for second, wantHeld := range []uint64{queueCount - 1, queueCount - 2, queueCount - 3, 0} {
+			time.Sleep(time.Second)
+			bubble.Settle()
+			var held uint64
+			for i := range queueCount {
+				held += tr.QueueLength(fmt.Sprint("q", i))
+			}
+			if held != wantHeld {
+				t.Errorf("after %d s, %d acks are held, want %d", second+1, held, wantHeld)
+			}
+		}
+	})
+}
+
 // TestHeldAckTravelsWithPull checks that a trickle of messages needs no separate acks in a cluster.
 func TestHeldAckTravelsWithPull(t *testing.T) {
 	t.Parallel()
@@ -254,7 +290,9 @@ func TestHeldAckTravelsWithPull(t *testing.T) {
 		tr.passMessage()
 		for range 5 {
 			time.Sleep(400 * time.Millisecond)
-			tr.passMessage()
+			tr.MustSend(destination, "passed")
+			bubble.Settle() // The pull comes before the ack, as it does with a client across a network.
+			tr.ackNextMessage()
 			tr.expectLengths(0, 1)
 			if m, err := acks.NextMsg(time.Millisecond); err != nil || !strings.HasPrefix(string(m.Data), "+NXT {") {
 				t.Fatalf("got %v and the error %v, want an ack with a pull", m, err)
@@ -307,6 +345,32 @@ func TestRoundRobinAfterLingering(t *testing.T) {
 		if count := len(second.ReceivedFrames); count != 3 {
 			t.Errorf("the second subscription got %d of 6 messages", count)
 		}
+	})
+}
+
+// TestNoLingeringBesideOtherNode has a native client in the place of a subscription on another node of a cluster.
+func TestNoLingeringBesideOtherNode(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		consumer, err := tr.JS.Consumer(t.Context(), queue.StreamName("trickle"), stream.DurableName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tr.WaitForOpenPulls("trickle", 1)
+		if _, err := consumer.Fetch(20); err != nil {
+			t.Fatal(err)
+		}
+		bubble.Settle()
+		for range 20 {
+			tr.passMessage()
+			tr.MustSend(destination, "for the other node")
+			bubble.Settle()
+			if tr.sub.HasLingeringPull() {
+				t.Fatal("a pull lingers although another subscription gets messages")
+			}
+		}
+		tr.passMessagesUntil(tr.sub.HasLingeringPull)
 	})
 }
 

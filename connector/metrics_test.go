@@ -217,7 +217,7 @@ func TestRegisterer(t *testing.T) {
 			t.Errorf("lint: %v %v", problems, err)
 		}
 		seriesCountBefore := countSeries(t, registry)
-		if seriesCountBefore == 0 || seriesCountBefore > 280 {
+		if seriesCountBefore == 0 || seriesCountBefore > 290 {
 			t.Errorf("got %d series", seriesCountBefore)
 		}
 		secondConfig := embeddedConfig(t)

@@ -36,7 +36,7 @@ const (
 	natsShutdownWaitTimeout = 4 * time.Second
 	// standstillDelay lets the sessions finish the work that needs no other node, after the cluster has stopped.
 	standstillDelay = time.Second
-	// timeReservedForNATSStop is how long before its deadline Shutdown gives up the requests to a cluster or external NATS.
+	// timeReservedForNATSStop is how long before its deadline Shutdown gives up its requests to shared NATS.
 	timeReservedForNATSStop = 2500 * time.Millisecond
 	// externalNATSHeaderBytes is the number of bytes of an external server's max_payload reserved for message headers.
 	externalNATSHeaderBytes = 16 << 10

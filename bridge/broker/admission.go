@@ -24,8 +24,8 @@ import (
 //     the other, and the nodes to which that has routes. nats-server dials those without being told to.
 //  3. A decision soon expires unless it is renewed. A node that was replaced while it was cut off cannot return.
 //     If it was suspended, it can still accept a route on outdated news. Its next neighbor then tells it to exit.
-//  4. A node without a cluster ID takes the first that it hears of. Until then, it also accepts routes from servers that
-//     do not greet. The leader chooses the ID when all members have introduced themselves, so none is locked out.
+//  4. A node without a cluster ID takes the first that it hears of. Until then, it also accepts routes from servers
+//     that do not greet. The leader chooses the ID when all members have introduced themselves, so none is locked out.
 //
 // The route's login cannot carry the ID instead. It is fixed when the server starts, before a new cluster has an ID.
 

@@ -22,7 +22,7 @@ type step struct {
 	// prepareDirectory changes the files of a data directory before the NATS server starts. It may be nil. It runs at
 	// each start until the migration is complete, while the other nodes of a cluster may still have the older version.
 	prepareDirectory func(dir string) error
-	// plan returns the changes to one stream. It is nil if the step only allows files that an older version would ignore.
+	// plan returns the changes to one stream. It is nil if the step only allows new kinds of files.
 	plan func(s Stream, r *router.Router) (change, error)
 }
 

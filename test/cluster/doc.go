@@ -23,5 +23,6 @@
 //	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run 'TestFaults$/cluster' -seed 7
 //	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run 'TestFaults$/cluster' -faults kill,kill,pause
 //
-// The package also runs the conformance scripts against a cluster.
+// TestPowerCutsOfAllNodes checks the journal of the Raft logs. It examines each node's files by themselves, because the
+// other replicas would hide a wrong replay. The package also runs the conformance scripts against a cluster.
 package cluster

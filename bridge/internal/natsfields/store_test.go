@@ -47,6 +47,20 @@ func startCluster(t *testing.T) (servers []*server.Server, js jetstream.JetStrea
 	return servers, js
 }
 
+// findStreamNode waits for the server's member of the Raft group of the stream S.
+func findStreamNode(t *testing.T, srv *server.Server) (node server.RaftNode) {
+	t.Helper()
+	poll.True(t, "the server has the stream", func() bool {
+		for _, n := range RaftNodes(srv) {
+			if log, _ := RaftLog(n); log.Labels()["stream"] == "S" {
+				node = n
+			}
+		}
+		return node != nil && StreamStore(srv, "S") != nil
+	})
+	return node
+}
+
 // TestRaftWaitsForCallback pins the timing on which the journal of a cluster node relies. If a version of nats-server
 // reported an append later, or from another goroutine, Raft would confirm entries that are not on disk.
 func TestRaftWaitsForCallback(t *testing.T) {
@@ -57,15 +71,7 @@ func TestRaftWaitsForCallback(t *testing.T) {
 	blocked, release := context.WithCancel(t.Context())
 	defer release()
 	for _, srv := range servers {
-		var node server.RaftNode
-		poll.True(t, "the server has the stream", func() bool {
-			for _, n := range RaftNodes(srv) {
-				if log, _ := RaftLog(n); log.Labels()["stream"] == "S" {
-					node = n
-				}
-			}
-			return node != nil
-		})
+		node := findStreamNode(t, srv)
 		log, _ := RaftLog(node)
 		log.Watch(func(messageDelta, byteDelta int64, _ uint64, _ string) {
 			if messageDelta <= 0 {

@@ -25,6 +25,7 @@ func (m *fakeMember) VotingPeerNames() []string { return []string{"a", "b", "c"}
 func (m *fakeMember) Peers() []*server.Peer {
 	return []*server.Peer{{ID: m.leader, Current: m.leader != ""}}
 }
+
 func (m *fakeMember) IsFollowerCaughtUp(id string) bool { return !slices.Contains(m.laggingIDs, id) }
 func (m *fakeMember) IsObserver() bool                  { return m.isObserver }
 func (m *fakeMember) SetObserver(isObserver bool)       { m.isObserver = isObserver }

@@ -52,6 +52,12 @@ func (tr *trickle) subscribeTo(name string) (c *bridgetest.Consumer, sub *stream
 	return c, sub, unsubscribe
 }
 
+// collectAcks makes the queue hold acks as in a cluster.
+func (tr *trickle) collectAcks() {
+	bubble.Settle() // The subscription's first pull reads the setting.
+	tr.sub.CollectAcks()
+}
+
 // passMessage sends a message, receives it, and acks it without a confirmation.
 func (tr *trickle) passMessage() { tr.passBody("passed") }
 
@@ -224,7 +230,7 @@ func TestAcksAreCollected(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		tr := startTrickle(t, queue.Settings{MaxBytes: 11 << 20}) // A thousandth of this is the room for 11 messages.
-		tr.sub.CollectAcks()
+		tr.collectAcks()
 		pass := func(count int, wantHeld uint64) {
 			t.Helper()
 			for range count {
@@ -262,7 +268,7 @@ func TestQueuesBecomeEmptyInTurn(t *testing.T) {
 		for i := range queueCount {
 			name := fmt.Sprint("/queue/q", i)
 			tr.consumer, tr.sub, _ = tr.subscribeTo(name)
-			tr.sub.CollectAcks()
+			tr.collectAcks()
 			tr.MustSend(name, "passed")
 			tr.ackNextMessage()
 		}
@@ -285,7 +291,7 @@ func TestHeldAckTravelsWithPull(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		tr := startTrickle(t, queue.Settings{})
-		tr.sub.CollectAcks()
+		tr.collectAcks()
 		acks := tr.SubscribeNative("$JS.ACK.>")
 		tr.passMessage()
 		for range 5 {

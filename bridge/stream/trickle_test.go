@@ -66,6 +66,13 @@ func (tr *trickle) passBody(body string) {
 	tr.ackNextMessage()
 }
 
+// passAfterPull is like passMessage, but the next pull comes before the ack, as it does with a client across a network.
+func (tr *trickle) passAfterPull() {
+	tr.MustSend(destination, "passed")
+	bubble.Settle()
+	tr.ackNextMessage()
+}
+
 func (tr *trickle) ackNextMessage() {
 	tr.consumer.NextMessage(tr.T)
 	if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
@@ -234,7 +241,7 @@ func TestAcksAreCollected(t *testing.T) {
 		pass := func(count int, wantHeld uint64) {
 			t.Helper()
 			for range count {
-				tr.passMessage()
+				tr.passAfterPull()
 			}
 			if bubble.Settle(); tr.QueueLength("trickle") != wantHeld {
 				t.Fatalf("%d acks are held, want %d", tr.QueueLength("trickle"), wantHeld)
@@ -296,9 +303,7 @@ func TestHeldAckTravelsWithPull(t *testing.T) {
 		tr.passMessage()
 		for range 5 {
 			time.Sleep(400 * time.Millisecond)
-			tr.MustSend(destination, "passed")
-			bubble.Settle() // The pull comes before the ack, as it does with a client across a network.
-			tr.ackNextMessage()
+			tr.passAfterPull()
 			tr.expectLengths(0, 1)
 			if m, err := acks.NextMsg(time.Millisecond); err != nil || !strings.HasPrefix(string(m.Data), "+NXT {") {
 				t.Fatalf("got %v and the error %v, want an ack with a pull", m, err)

@@ -122,7 +122,7 @@ func TestCheckConfigDescribesNextStart(t *testing.T) {
 		wantCode             int
 		want                 string
 	}{
-		{"natstomp-format", "2\n", "", exitOK, "has the current format, 2. The next start opens it."},
+		{"natstomp-format", "3\n", "", exitOK, "has the current format, 3. The next start opens it."},
 		{"natstomp-format", "1\n", "", exitOK, "has format 1. The next start migrates it to format 3"},
 		{"natstomp-format", "1 to 2\n", "", exitOK, "continues its migration to format 3"},
 		{"natstomp-format", "1\n", cluster, exitOK, "Once all nodes are upgraded, they migrate it to format 3"},

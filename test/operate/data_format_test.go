@@ -56,7 +56,7 @@ func TestDirectoryWithoutDataIsAccepted(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
-	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "2\n" {
-		t.Errorf("got the format %q, %v; want 2", text, err)
+	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "3\n" {
+		t.Errorf("got the format %q, %v; want 3", text, err)
 	}
 }

@@ -49,7 +49,7 @@ func unpackOldDirectory(t *testing.T, commit, path string) oldDirectory {
 
 func (d oldDirectory) isMigrated() bool {
 	format, _ := os.ReadFile(filepath.Join(d.path, "natstomp-format")) // Format 0 has no such file.
-	return string(format) == "2\n"
+	return string(format) == "3\n"
 }
 
 // interrupt starts a node, and kills it when fault has returned. hasEnded reports whether the node has migrated the

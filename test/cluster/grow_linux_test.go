@@ -130,12 +130,12 @@ func (s *scenario) moveReplicas(f fault, args ...string) (output string) {
 		done <- err
 	}
 	go run()
-	if f.run == nil {
-		s.createDuringFault()
-	} else {
+	if f.run != nil {
 		node := s.waitForMove(done)
 		s.logf("%s during a move, %s", f.name, s.nodeName(node))
 		f.run(s, node)
+	} else if *faultsFlag == "none" { // Otherwise this is the rebalance of checkBalance, which a new queue would undo.
+		s.createDuringFault()
 	}
 	for timeout := time.After(maxMoveDuration); ; {
 		select {

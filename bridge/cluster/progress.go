@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 )
@@ -14,9 +13,21 @@ const (
 	maxStepGap = 30 * time.Second
 	// minCopiedBytes is the growth of a node's streams that counts as progress.
 	minCopiedBytes = 1 << 20
-	// movingPrefix begins the progress of a step that has started moves. The other steps wait.
-	movingPrefix = "moving "
 )
+
+// step is the result of one step of a rebalance or a removal.
+type step struct {
+	state    string // what is left to do, or "" at the end
+	hasMoved bool   // the step has started moves; the other steps wait
+	err      error  // Elections cause such errors, and the next step tries again.
+}
+
+func (s step) String() string {
+	if s.err != nil {
+		return fmt.Sprintf("%s (will retry after the error: %v)", s.state, s.err)
+	}
+	return s.state
+}
 
 // progressCheck ends a rebalance that is stuck or goes round in circles. A step makes progress if it says something
 // that no earlier step has said, such as a lower number of moves. A step that waits, perhaps for the copy of a large
@@ -29,11 +40,11 @@ type progressCheck struct {
 }
 
 // recordStep records a step that began at startedAt and has just ended. It returns an error that wraps ErrUnsafe after
-// maxTimeWithoutProgress. An empty progress ends the rebalance.
-func (c *progressCheck) recordStep(startedAt time.Time, progress string, nodes []Node) error {
+// maxTimeWithoutProgress. An empty state ends the rebalance.
+func (c *progressCheck) recordStep(startedAt time.Time, s step, nodes []Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if progress == "" {
+	if s.state == "" {
 		c.wasSaid = nil
 		return nil
 	}
@@ -42,13 +53,12 @@ func (c *progressCheck) recordStep(startedAt time.Time, progress string, nodes [
 		c.maxBytesByNode = map[string]int64{}
 	}
 	c.steppedAt = time.Now()
-	state, _, _ := strings.Cut(progress, retryNote)
-	if !c.wasSaid[state] {
-		c.wasSaid[state] = true
+	if !c.wasSaid[s.state] {
+		c.wasSaid[s.state] = true
 		c.changedAt = c.steppedAt
 	}
 	for _, n := range nodes {
-		if n.Store != nil && !strings.HasPrefix(state, movingPrefix) && n.Store.UsedBytes >= c.maxBytesByNode[n.Name]+minCopiedBytes {
+		if n.Store != nil && !s.hasMoved && n.Store.UsedBytes >= c.maxBytesByNode[n.Name]+minCopiedBytes {
 			c.maxBytesByNode[n.Name] = n.Store.UsedBytes
 			c.changedAt = c.steppedAt
 		}
@@ -58,5 +68,5 @@ func (c *progressCheck) recordStep(startedAt time.Time, progress string, nodes [
 	}
 	c.wasSaid = nil
 	return fmt.Errorf("%w: there was no progress for %.0f minutes, and the last step was: %s; "+
-		"check \"natstomp cluster status\" and the logs of the nodes, then repeat the command", ErrUnsafe, maxTimeWithoutProgress.Minutes(), progress)
+		"check \"natstomp cluster status\" and the logs of the nodes, then repeat the command", ErrUnsafe, maxTimeWithoutProgress.Minutes(), s)
 }

@@ -25,8 +25,6 @@ const (
 	maxParallelRequests = 8
 	// minFreeBytes is the disk space that a node keeps when it takes a replica. A small disk keeps a third of its size.
 	minFreeBytes = 1 << 30
-	// retryNote comes between the progress of a step and its error.
-	retryNote = " (will retry after the error: "
 )
 
 // ErrUnsafe means that replicas were not moved or a node was not removed, because the cluster could have lost its
@@ -50,64 +48,57 @@ func (m *Monitor) Rebalance(ctx context.Context) (progress string, err error) {
 func (m *Monitor) rebalance(ctx context.Context, r Removal) (progress string, err error) {
 	startedAt := time.Now()
 	status := m.Status()
-	progress, err = m.takeStep(ctx, status, r)
-	if err := m.progress.recordStep(startedAt, progress, status.Nodes); err != nil {
+	s, err := m.takeStep(ctx, status, r)
+	if err := m.progress.recordStep(startedAt, s, status.Nodes); err != nil {
 		return "", err
 	}
-	return progress, err
+	return s.String(), err
 }
 
-func (m *Monitor) takeStep(ctx context.Context, status Status, r Removal) (progress string, err error) {
+func (m *Monitor) takeStep(ctx context.Context, status Status, r Removal) (step, error) {
 	if i := slices.IndexFunc(status.Problems, func(p Problem) bool { return p.id.kind == warning.MissingLink }); i >= 0 {
-		return "", fmt.Errorf("%w: %s", ErrUnsafe, status.Problems[i].Text)
+		return step{}, fmt.Errorf("%w: %s", ErrUnsafe, status.Problems[i].Text)
 	}
 	if status.Quorum == QuorumElecting || status.Quorum == QuorumOK && status.Size != m.cfg.Broker.Members().Size {
-		return "waiting for the leader of the cluster", nil // Its latest report may predate a join or a removal.
+		return step{state: "waiting for the leader of the cluster"}, nil // Its latest report may predate a join or a removal.
 	}
 	if status.Quorum == QuorumLost {
-		return "", fmt.Errorf("%w: it has no quorum", ErrUnsafe)
+		return step{}, fmt.Errorf("%w: it has no quorum", ErrUnsafe)
 	}
 	if status.lacksReplicas {
-		return "", errStoppedStreams
+		return step{}, errStoppedStreams
 	}
 	if i := slices.IndexFunc(status.Nodes, func(n Node) bool { return n.State == Down }); i >= 0 {
-		return "", fmt.Errorf("%w: node %s is down; start it again, or remove it first", ErrUnsafe, status.Nodes[i].Name)
+		return step{}, fmt.Errorf("%w: node %s is down; start it again, or remove it first", ErrUnsafe, status.Nodes[i].Name)
 	}
 	list, err := m.cfg.Broker.ListStreams(ctx, "")
 	if err != nil {
-		return describeStep("waiting for the cluster to respond", err), nil
+		return step{state: "waiting for the cluster to respond", err: err}, nil
 	}
 	l := newLayout(status, list, r.Name)
 	if l.busyReason != "" {
-		return l.busyReason, nil
+		return step{state: l.busyReason}, nil
 	}
 	moves, err := l.planReplicaMoves(r.Name == "")
 	switch leaving, _ := status.find(r.Name); {
 	case err != nil:
-		return "", err
+		return step{}, err
 	case r.Name != "" && !leaving.isLeaving:
 		m.publish(removalSubject, r)
-		return "closing the clients of " + r.Name, nil
+		return step{state: "closing the clients of " + r.Name}, nil
 	case len(moves) > 0:
-		return describeStep(fmt.Sprintf(movingPrefix+"replicas: %d left", len(moves)), m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])), nil
+		err = m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])
+		return step{state: fmt.Sprintf("moving replicas: %d left", len(moves)), hasMoved: true, err: err}, nil
 	}
 	moves = l.planLeaderMoves()
 	if len(moves) == 0 {
 		moves = m.findStrayConsumers(ctx, status, l.streams)
 	}
 	if len(moves) == 0 {
-		return "", ctx.Err()
+		return step{}, ctx.Err()
 	}
-	return describeStep(fmt.Sprintf(movingPrefix+"leaders: %d left", len(moves)), m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])), nil
-}
-
-// describeStep adds an error, if any, to the progress of a step. Elections cause such errors, and the next step tries
-// again.
-func describeStep(progress string, err error) string {
-	if err != nil {
-		return progress + retryNote + err.Error() + ")"
-	}
-	return progress
+	err = m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])
+	return step{state: fmt.Sprintf("moving leaders: %d left", len(moves)), hasMoved: true, err: err}, nil
 }
 
 // moveReplicas starts the moves. JetStream copies a stream and its consumers before it drops the old replica.

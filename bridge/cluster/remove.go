@@ -61,7 +61,7 @@ func (m *Monitor) Remove(ctx context.Context, r Removal) (progress string, err e
 	if node.IsLeader { // A leader that removes itself may not confirm it.
 		// The report that names the leader can be a second old, so a repeated request may fail.
 		err := m.callSystemAPI(ctx, server.JSApiLeaderStepDown, server.JSApiLeaderStepdownRequest{})
-		return describeStep("moving the leader of the cluster", err), nil
+		return step{state: "moving the leader of the cluster", err: err}.String(), nil
 	}
 	if err := m.callSystemAPI(ctx, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: node.peerID}); err != nil {
 		return "", fmt.Errorf("removing node %s: %w", r.Name, err)

@@ -21,14 +21,7 @@ const (
 
 // bundleHeartbeats sends the heartbeats of the server's Raft groups until ctx is done.
 func bundleHeartbeats(ctx context.Context, srv *server.Server) {
-	ticker := time.NewTicker(heartbeatBundleInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for ticks := time.Tick(heartbeatBundleInterval); ctx.Err() == nil; awaitTick(ctx, ticks) {
 		silentSince := time.Now().Add(-minHeartbeatAge)
 		for _, node := range natsfields.RaftNodes(srv) {
 			natsfields.SendHeartbeatIfIdle(node, silentSince)

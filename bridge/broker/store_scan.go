@@ -44,7 +44,7 @@ func (b *Broker) scanStores(ctx context.Context, sizer *blockSizer) {
 		knownCount int
 		scannedAt  time.Time
 	)
-	for {
+	for ctx.Err() == nil {
 		if count := natsfields.CountStores(b.srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
 			queues := listQueueStores(b.srv)
 			logs := natsfields.RaftLogs(b.srv)
@@ -60,11 +60,7 @@ func (b *Broker) scanStores(ctx context.Context, sizer *blockSizer) {
 		if sizer.blockSize(0) < server.FileStoreMaxBlkSize {
 			interval = shortStoreCountInterval
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
-			return
-		}
+		awaitTick(ctx, time.After(interval))
 	}
 }
 

@@ -29,8 +29,8 @@ type Directory struct {
 	AllowDamage bool
 }
 
-// Create writes a backup of the directory to w. It runs a NATS server without ports on a temporary copy, and
-// migrates that copy. It does not start the Bridge, so no setting is applied to the streams, and no message moves.
+// Create writes a backup of the directory to w. It runs a NATS server that nobody can log in to on a temporary copy,
+// and migrates that copy. It does not start the Bridge, so no setting is applied to the streams, and no message moves.
 func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	r, err := router.New(d.Destinations)
 	if err != nil {
@@ -41,7 +41,8 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err := broker.CopyStore(dir, d.Path); err != nil {
+	damagedFiles, err := broker.CopyStore(ctx, dir, d.Path, maxEntryBytes)
+	if err != nil {
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
@@ -53,8 +54,8 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, b.Stop(time.Minute, broker.DeliveryWatermarks{})) }()
 	damage := nodestore.RecordedLoss(d.Path)
-	if len(b.DamagedFiles) > 0 {
-		damage = strings.Replace(b.DamagedFiles[0].String(), b.StoreDir(), d.Path, 1)
+	if damagedFiles = append(damagedFiles, b.DamagedFiles...); len(damagedFiles) > 0 {
+		damage = strings.Replace(damagedFiles[0].String(), b.StoreDir(), d.Path, 1)
 	}
 	if damage != "" && !d.AllowDamage {
 		return fmt.Errorf("%s; to save the remaining messages, add --cluster-allow-damaged-data", damage)

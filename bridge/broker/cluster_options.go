@@ -49,6 +49,7 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
 	if c.Host, c.Port, err = splitAddress(cfg.Listen); err != nil {
 		return fmt.Errorf("cluster.listen: %w", err)
 	}
+	c.Port = cmp.Or(c.Port, server.RANDOM_PORT) // Port 0 would turn the cluster off.
 	if c.TLSConfig, err = newRouteTLSConfig(cfg); err != nil {
 		return fmt.Errorf("cluster.tls: %w", err)
 	}

@@ -9,7 +9,7 @@
 //   - The JetStream API: api.go, stream_list.go, undelivered.go and buckets.go.
 //   - The embedded server: embedded.go, server_version.go, jetstream_lock.go, readahead.go and inspect.go.
 //   - Its store: group_commit.go, disk.go, disk_alarm.go, damage.go, health.go, incomplete_batch.go, watermarks.go,
-//     store_scan.go, block_size.go and lock_unix.go.
+//     store_scan.go, block_size.go, copy_store.go and lock_unix.go.
 //   - A cluster of embedded servers: cluster.go, cluster_options.go, raft_journal.go, node_requests.go,
 //     heartbeats.go, yield_leaders.go and fast_failover.go.
 //   - Which nodes may join it: members.go, identity.go, admission.go and greeting.go.

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -121,23 +120,6 @@ func (b *Broker) openStoreDir(isCluster bool) error {
 	// A single node now writes files of the current format, such as the journal. Older versions must refuse them.
 	state.IsMigrating = state.IsMigrating || state.Format < dataformat.Current && !isCluster
 	return b.SetDataFormat(state)
-}
-
-// CopyStore copies the store directory dir to the empty directory target, for use by a single node. It fails if a node
-// is running in dir.
-func CopyStore(target, dir string) error {
-	state, _, err := dataformat.ReadDirectory(dir)
-	if err != nil {
-		return err
-	}
-	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
-		return fmt.Errorf("reading the data directory: %w", err)
-	}
-	lock, err := lockDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(nodestore.CopyForSingleNode(target, dir), dataformat.SaveDirectory(target, state), lock.release())
 }
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {

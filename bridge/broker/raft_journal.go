@@ -17,11 +17,8 @@ import (
 const (
 	// logSyncInterval is how often nats-server still syncs a journaled log. The same timer closes its idle files.
 	logSyncInterval = 10 * time.Minute
-	// A queue is rebuilt from its Raft log after a crash, so one whose messages only pass through is synced rarely.
-	passingSyncInterval = time.Minute
-	// backlogSyncInterval applies once a message has waited that long, because a backup of a data directory ignores
-	// the Raft logs.
-	backlogSyncInterval = 3 * time.Second
+	// A queue is rebuilt from its Raft log after a crash, so one with a single block is synced rarely.
+	smallQueueSyncInterval = time.Minute
 	// clusterSyncInterval applies to all other stores, and to a queue with several blocks. The same timer compacts the
 	// older blocks, and until then a crash can bring back their deleted messages.
 	clusterSyncInterval = time.Second
@@ -87,17 +84,10 @@ func (b *Broker) reduceQueueSyncs(queues map[string]natsfields.Store) {
 	for name, store := range queues {
 		// No start reads that file: see nodestore.DiscardConsumerStates.
 		natsfields.StopSavingPosition(b.srv, name, nodestore.QueueConsumerName)
-		store.SetSyncInterval(queueSyncInterval(store.BlockCount(), store.OldestAt()))
+		if store.BlockCount() > 1 {
+			store.SetSyncInterval(clusterSyncInterval)
+		} else {
+			store.SetSyncInterval(smallQueueSyncInterval)
+		}
 	}
-}
-
-// queueSyncInterval returns how often nats-server should sync a queue. oldestAt is zero if the queue is empty.
-func queueSyncInterval(blockCount int, oldestAt time.Time) time.Duration {
-	switch {
-	case blockCount > 1:
-		return clusterSyncInterval
-	case !oldestAt.IsZero() && time.Since(oldestAt) >= backlogSyncInterval:
-		return backlogSyncInterval
-	}
-	return passingSyncInterval
 }

@@ -1,19 +1,23 @@
 package cluster_test
 
 import (
+	"archive/zip"
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/fixture/faultproxy"
@@ -29,7 +33,7 @@ const journalBytes = 16 << 20
 // may be lost, no message with a confirmed ACK may come back, and no transaction may be half applied.
 //
 // The clients cannot see that one replica is wrong, because the others repair it. The test therefore also examines the
-// files of each node after the replay of its journals, before the node has met the others.
+// files of each node after the replay of its journals, before the node has met the others, and a backup of them.
 func TestPowerCutsOfAllNodes(t *testing.T) {
 	if !*disksFlag {
 		t.Skip("make powercut runs this")
@@ -117,6 +121,7 @@ func (p *powerCutTest) runCut(prelude prelude) {
 	p.ledger.clients.Wait()
 	p.ledger.cutCount++
 
+	p.checkBackups()
 	p.checkReplicas(logsBefore)
 	if p.t.Failed() {
 		p.t.FailNow() // A start would change the evidence.
@@ -253,6 +258,36 @@ func (p *powerCutTest) checkReplicas(logsBefore []raftLogs) {
 			copyCounts[id]++
 		}
 	}
+	p.checkMajority("nodes", copyCounts)
+}
+
+// checkBackups examines a backup of each node's data directory.
+func (p *powerCutTest) checkBackups() {
+	copyCounts := map[string]int{} // by message ID
+	for node, server := range p.nodes {
+		path := filepath.Join(p.t.TempDir(), "backup.zip")
+		if out, err := server.Command("backup", path, "--data-dir", p.dataDir(node)); err != nil {
+			p.t.Fatalf("the backup of %s has failed: %v, %s", p.nodeName(node), err, out)
+		}
+		file, err := zip.OpenReader(path)
+		must(p.t, err)
+		ids := map[string]bool{}
+		for _, entry := range file.File {
+			snapshot, err := entry.Open()
+			must(p.t, err)
+			data, _ := io.ReadAll(s2.NewReader(snapshot)) // The manifest is no snapshot, and has no messages.
+			addIDs(ids, data)
+		}
+		must(p.t, errors.Join(file.Close(), os.Remove(path)))
+		for id := range ids {
+			copyCounts[id]++
+		}
+	}
+	p.checkMajority("backups", copyCounts)
+}
+
+// checkMajority checks that most of the nodes or their backups have each message that the cluster owes.
+func (p *powerCutTest) checkMajority(holders string, copyCounts map[string]int) {
 	var endangered []string
 	owed := p.ledger.owedIDs()
 	for _, id := range owed {
@@ -261,8 +296,8 @@ func (p *powerCutTest) checkReplicas(logsBefore []raftLogs) {
 		}
 	}
 	if len(endangered) > 0 {
-		p.t.Errorf("%d of %d receipted messages are not on a majority of the nodes, such as %s with %d copies",
-			len(endangered), len(owed), endangered[0], copyCounts[endangered[0]])
+		p.t.Errorf("%d of %d receipted messages are not on a majority of the %s, such as %s with %d copies",
+			len(endangered), len(owed), holders, endangered[0], copyCounts[endangered[0]])
 	}
 }
 
@@ -282,27 +317,29 @@ func (p *powerCutTest) replayJournals(node int) {
 // findStoredIDs returns the IDs of the messages that a node has in a Raft entry or in a stream.
 func (p *powerCutTest) findStoredIDs(node int, logs raftLogs) map[string]bool {
 	ids := map[string]bool{}
-	search := func(data []byte) {
-		for {
-			start := bytes.Index(data, []byte(idPrefix))
-			if start < 0 || start+idBytes > len(data) {
-				return
-			}
-			ids[string(data[start:start+idBytes])] = true
-			data = data[start+len(idPrefix):]
-		}
-	}
 	for _, log := range logs {
 		for _, entry := range log.entries {
-			search(entry)
+			addIDs(ids, entry)
 		}
 	}
 	for _, path := range glob(p.t, natstest.StreamDir(p.dataDir(node), "*"), "msgs/*.blk") {
 		block, err := os.ReadFile(path)
 		must(p.t, err)
-		search(block)
+		addIDs(ids, block)
 	}
 	return ids
+}
+
+// addIDs adds the message IDs that occur in data.
+func addIDs(ids map[string]bool, data []byte) {
+	for {
+		start := bytes.Index(data, []byte(idPrefix))
+		if start < 0 || start+idBytes > len(data) {
+			return
+		}
+		ids[string(data[start:start+idBytes])] = true
+		data = data[start+len(idPrefix):]
+	}
 }
 
 // drainAndJudge compares the backlogs of the replicas, empties the queues, and checks the ledger.

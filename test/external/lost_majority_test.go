@@ -19,7 +19,7 @@ import (
 func TestCrashOfMajority(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, history := range []string{"stop", "kill interrupted-start", "kill start kill"} {
+	for _, history := range []string{"stop", "kill interrupted-start", "kill start kill", "kill lose-unsynced"} {
 		t.Run(history, func(t *testing.T) {
 			nodes := testserver.StartCluster(t)
 			survivor := nodes[0]
@@ -53,6 +53,15 @@ func TestCrashOfMajority(t *testing.T) {
 					for _, path := range paths {
 						if err := os.Remove(path); err != nil {
 							t.Fatal(err)
+						}
+					}
+				case "lose-unsynced": // After a power cut, only the Raft logs may have the recent messages.
+					paths, _ := filepath.Glob(filepath.Join(natstest.StreamDir(survivor.StoreDir(), "*"), "msgs", "*.blk"))
+					for _, path := range paths {
+						if data, _ := os.ReadFile(path); strings.Contains(string(data), "after late") {
+							if err := os.Truncate(path, 0); err != nil {
+								t.Fatal(err)
+							}
 						}
 					}
 				default:

@@ -26,9 +26,6 @@ func (s Store) Dir() string { return storeConfig.readLocked(s.files, storeMu).St
 // BlockCount returns the number of block files.
 func (s Store) BlockCount() int { return len(storeBlocks.readLocked(s.files, storeMu)) }
 
-// OldestAt returns when the first message was stored, or the zero time if the store is empty.
-func (s Store) OldestAt() time.Time { return storeState.readLocked(s.files, storeMu).FirstTime }
-
 // BlockSize returns the size in bytes at which the store starts a new block.
 func (s Store) BlockSize() uint64 { return storeConfig.readLocked(s.files, storeMu).BlockSize }
 

@@ -155,13 +155,13 @@ func TestShorterSyncIntervalBeginsAtOnce(t *testing.T) {
 	}
 	store, _ := AsStore(StreamStore(srv, "S"))
 	ack, err := js.Publish(t.Context(), "S", nil)
-	if err != nil || store.OldestAt().IsZero() || store.BlockCount() != 1 {
-		t.Fatalf("got %v, the oldest message at %v and %d blocks", err, store.OldestAt(), store.BlockCount())
+	if err != nil || store.BlockCount() != 1 {
+		t.Fatalf("got %v and %d blocks", err, store.BlockCount())
 	}
 	// A sync also clears the note that the first message has moved.
 	firstMoved, fieldErr := findField[fileStore, bool]("firstMoved")
-	if _, err := StreamStore(srv, "S").RemoveMsg(ack.Sequence); errors.Join(err, fieldErr) != nil || !store.OldestAt().IsZero() {
-		t.Fatalf("got %v, %v and the oldest message at %v", err, fieldErr, store.OldestAt())
+	if _, err := StreamStore(srv, "S").RemoveMsg(ack.Sequence); errors.Join(err, fieldErr) != nil {
+		t.Fatalf("got %v and %v", err, fieldErr)
 	}
 	if !firstMoved.readLocked(store.files, storeMu) {
 		t.Fatal("the store has synced by itself")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
@@ -15,18 +16,32 @@ import (
 
 var replicaCountField = regexp.MustCompile(`"num_replicas":[2-9]`)
 
-// CopyForSingleNode copies the streams in the data directory dir to the empty directory target, so that a single node
-// can load them even if dir belongs to a cluster.
-func CopyForSingleNode(target, dir string) error {
+// Copy copies the streams and Raft logs in the data directory dir to the empty directory target, with the name of a
+// cluster node. It leaves out the addresses of the other nodes.
+func Copy(target, dir string) (isCluster bool, _ error) {
 	if err := os.CopyFS(filepath.Join(target, "jetstream"), os.DirFS(filepath.Join(dir, "jetstream"))); err != nil {
-		return err
+		return false, err
 	}
-	isCluster := exists(filepath.Join(dir, nameFile))
-	err := filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(target, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type() == fs.ModeSymlink { // Changes to the copy would reach the original.
 			return fmt.Errorf("%s in the data directory is a symbolic link; back up the running node instead", entry.Name())
 		}
-		if err != nil || !isCluster || entry.Name() != "meta.inf" {
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	name, err := os.ReadFile(filepath.Join(dir, nameFile))
+	if errors.Is(err, fs.ErrNotExist) { // The checksums of a single node are checked and repaired at the start.
+		return false, fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir)))
+	}
+	return true, errors.Join(err, fsync.WriteFile(filepath.Join(target, nameFile), name))
+}
+
+// MakeSingleNode changes the data directory of a stopped cluster node, so that a single node can load its streams.
+func MakeSingleNode(dir string) error {
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.Name() != "meta.inf" {
 			return err
 		}
 		config, err := os.ReadFile(path)
@@ -35,13 +50,15 @@ func CopyForSingleNode(target, dir string) error {
 		}
 		return os.WriteFile(path, replicaCountField.ReplaceAll(config, []byte(`"num_replicas":1`)), 0o600)
 	})
-	if err != nil {
-		return err
-	}
-	if !isCluster { // The checksums of a single node are checked and repaired at the start.
-		return fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir)))
-	}
-	return repairConfigChecksums(target, true, slog.New(slog.DiscardHandler))
+	return errors.Join(err, repairConfigChecksums(dir, true, slog.New(slog.DiscardHandler)), os.Remove(filepath.Join(dir, nameFile)))
+}
+
+// UnappliedLog describes a Raft group in the data directory dir whose log NATS does not apply to its end.
+func UnappliedLog(dir, group string) Damage {
+	c := checker{dir: dir}
+	groupDir := filepath.Join(dir, "jetstream", "$SYS", raftDirName, group)
+	c.report(blockPath(groupDir, slices.Max(append(blockNumbers(groupDir), 0))), "NATS cannot apply all of its entries")
+	return c.damage[0]
 }
 
 // addConsumerState positions a consumer at its start, if dir holds one whose state was discarded and not rebuilt (see

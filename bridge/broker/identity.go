@@ -34,9 +34,10 @@ type identity struct {
 	wg      sync.WaitGroup
 }
 
-// loadIdentity reads the cluster's ID and the members' addresses from the data directory. It forgets the addresses if
-// cluster.routes has changed, because the directory may be a copy that must not dial the original's nodes.
-func (b *Broker) loadIdentity(opts *server.Options) error {
+// loadIdentity reads the cluster's ID and the members' addresses from the data directory. The directory may be a copy,
+// which must not dial the original's nodes. loadIdentity therefore forgets the addresses if cluster.routes has changed,
+// and fails if it still lists the original. ownRoute is the route to this node in a list that could found a cluster.
+func (b *Broker) loadIdentity(opts *server.Options, ownRoute string) error {
 	c := b.cluster
 	addresses, err := nodestore.MemberAddresses(b.storeDir)
 	if err != nil {
@@ -46,12 +47,18 @@ func (b *Broker) loadIdentity(opts *server.Options) error {
 	if err != nil {
 		return err
 	}
-	if routes := slices.Sorted(slices.Values(c.cfg.Routes)); !slices.Equal(routes, saved.Routes) {
-		if saved.Routes != nil && len(addresses) > 0 {
+	if saved.ClusterID != "" && ownRoute == "" && slices.Contains(c.cfg.Routes, saved.OwnRoute) {
+		return fmt.Errorf("this data directory may be a copy of the node %s, which has run at %s: cluster.routes lists that address, "+
+			"but none of this node; to run a copy of a cluster, list only the copy's nodes in cluster.routes; "+
+			"if the node has moved, list its new address there", c.nodeName, saved.OwnRoute)
+	}
+	if routes := slices.Sorted(slices.Values(c.cfg.Routes)); !slices.Equal(routes, saved.Routes) || ownRoute != saved.OwnRoute {
+		if len(addresses) > 0 && haveRoutesChanged(routes, saved.Routes, addresses) {
 			clear(addresses)
 			err = nodestore.SaveMemberAddresses(b.storeDir, addresses)
 		}
 		saved.Routes = routes
+		saved.OwnRoute = ownRoute
 		if err == nil {
 			err = nodestore.SaveIdentity(b.storeDir, saved)
 		}
@@ -64,6 +71,15 @@ func (b *Broker) loadIdentity(opts *server.Options) error {
 	}}
 	opts.CustomRouterAuthentication = c.identity.admission
 	return err
+}
+
+// haveRoutesChanged compares sorted routes with the saved ones. If a directory has none, as in format 2, they count as
+// changed unless they name a member.
+func haveRoutesChanged(routes, savedRoutes []string, addressByName map[string]string) bool {
+	if savedRoutes != nil {
+		return !slices.Equal(routes, savedRoutes)
+	}
+	return !slices.ContainsFunc(slices.Collect(maps.Values(addressByName)), func(address string) bool { return slices.Contains(routes, address) })
 }
 
 // hasBeenMember reports whether this node has seen itself among the members, in this run or an earlier one.
@@ -189,14 +205,22 @@ func (b *Broker) stopGreetings() {
 	}
 }
 
-// keepIdentity starts a greeter for each known address, introduces this node on its routes, and saves the cluster's ID.
+// keepIdentity runs a greeter for each known address, introduces this node on its routes, and saves the cluster's ID.
 func (b *Broker) keepIdentity(ctx context.Context) {
 	i := b.cluster.identity
-	hasGreeter := map[string]bool{}
+	stopByAddress := map[string]context.CancelFunc{}
 	for ticks := time.Tick(greetingInterval); ctx.Err() == nil; awaitTick(ctx, ticks) {
-		for _, address := range b.cluster.knownAddresses() {
-			if !hasGreeter[address] {
-				hasGreeter[address] = true
+		addresses := b.cluster.knownAddresses()
+		for address, stop := range stopByAddress {
+			if !slices.Contains(addresses, address) {
+				stop()
+				delete(stopByAddress, address)
+			}
+		}
+		for _, address := range addresses {
+			if stopByAddress[address] == nil {
+				ctx, stop := context.WithCancel(ctx)
+				stopByAddress[address] = stop
 				i.wg.Go(func() { b.greetRegularly(ctx, address) })
 			}
 		}
@@ -208,7 +232,8 @@ func (b *Broker) keepIdentity(ctx context.Context) {
 		if own.ClusterID == i.saved.ClusterID {
 			continue
 		}
-		next := nodestore.Identity{ClusterID: own.ClusterID, Routes: i.saved.Routes}
+		next := i.saved
+		next.ClusterID = own.ClusterID
 		if err := nodestore.SaveIdentity(b.storeDir, next); err != nil {
 			b.log.Warn("failed to save the ID of the cluster", "err", err)
 			continue

@@ -96,7 +96,12 @@ func (b *Broker) updateMembers(reachableNames []string) {
 // prepareMembership tells the server where the other nodes are, and whether this node may found a cluster.
 func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) error {
 	c := b.cluster
-	if err := b.loadIdentity(opts); err != nil {
+	ownRoute := findOwnRoute(ctx, c.cfg)
+	foundingRoute := ownRoute
+	if len(c.cfg.Routes) < config.MinClusterSize {
+		foundingRoute = ""
+	}
+	if err := b.loadIdentity(opts, foundingRoute); err != nil {
 		return err
 	}
 	for _, address := range *c.savedAddresses.Load() {
@@ -104,8 +109,7 @@ func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) er
 			opts.Routes = append(opts.Routes, routeURL(c.cfg, address))
 		}
 	}
-	ownRoute := findOwnRoute(ctx, c.cfg)
-	if ownRoute == "" || len(c.cfg.Routes) < config.MinClusterSize || c.hasBeenMember() || c.identity.saved.ClusterID != "" {
+	if foundingRoute == "" || c.hasBeenMember() || c.identity.saved.ClusterID != "" {
 		preventFounding(opts)
 	}
 	opts.Tags.Add(NodeTag(c.nodeName))

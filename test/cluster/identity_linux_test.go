@@ -23,6 +23,7 @@ import (
 const (
 	usedNameError     = "is already used by a running node"
 	copyError         = "this data directory is a copy of the running node"
+	oldAddressError   = "this data directory may be a copy of the node"
 	otherClusterError = "belongs to another cluster"
 )
 
@@ -89,7 +90,8 @@ func expectQueue(t *testing.T, node *testserver.Server, want ...string) {
 	}
 }
 
-// TestCopyOfCluster starts copies of all data directories beside the original, with the same token.
+// TestCopyOfCluster starts copies of all data directories beside the original, with the same token. Some copies lack
+// the saved cluster.routes, like those of format 2.
 func TestCopyOfCluster(t *testing.T) {
 	t.Parallel()
 	addresses, copyAddresses := testnet.FreeAddresses(t, 3), testnet.FreeAddresses(t, 3)
@@ -100,8 +102,12 @@ func TestCopyOfCluster(t *testing.T) {
 		node.Kill()
 		dirs = append(dirs, copyDataDir(t, node))
 	}
-	(&cluster{nodes: nodes}).restart(t, 0, 1, 2)
-	expectRefusedStart(t, copyError, dirs[0], "node-1", addresses)
+	olderCopy := copyDataDir(t, nodes[1])
+	must(t, errors.Join(os.Remove(filepath.Join(olderCopy, "natstomp-cluster")), os.Remove(filepath.Join(dirs[2], "natstomp-cluster"))))
+	(&cluster{nodes: nodes}).restart(t, 1, 2)
+	expectRefusedStart(t, oldAddressError, dirs[0], "node-1", addresses)
+	(&cluster{nodes: nodes}).restart(t, 0)
+	expectRefusedStart(t, copyError, olderCopy, "node-2", addresses)
 
 	var copies []*testserver.Server
 	for i, dir := range dirs {

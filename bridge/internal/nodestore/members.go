@@ -51,6 +51,8 @@ type Identity struct {
 	ClusterID string `json:"cluster"`
 	// Routes is the sorted cluster.routes of the node's latest start.
 	Routes []string `json:"routes"`
+	// OwnRoute is the one of Routes that has led to the node itself, if they could found a cluster.
+	OwnRoute string `json:"own_route,omitempty"`
 }
 
 // ReadIdentity returns what SaveIdentity has saved in the data directory dir, or the zero value if there is no file.

@@ -81,7 +81,7 @@ func runAlone(ctx context.Context, dir string, maxPayload int) (damage []nodesto
 	return damage, errors.Join(err, b.Stop(maxReplayPause, DeliveryWatermarks{}))
 }
 
-// applyRaftLogs makes a server without other members apply all entries of its Raft logs. It returns the groups that are stuck.
+// applyRaftLogs makes a lone server apply all entries of its Raft logs. It returns the groups that are stuck.
 func applyRaftLogs(ctx context.Context, srv *server.Server) (unapplied []string, _ error) {
 	var lastSum uint64
 	changedAt := time.Now()

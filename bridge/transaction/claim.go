@@ -1,6 +1,7 @@
 package transaction
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -63,6 +64,24 @@ func (l *Log) claim(rec *redoRecord, deliveries []stream.Delivery) error {
 		}
 	}
 	return nil
+}
+
+// claimWhileApplying claims the messages of a stored record on this node. They are redelivered if its acks are held up,
+// and checkNotAlreadyAcked does not read the records that this node applies.
+func (l *Log) claimWhileApplying(rec *redoRecord) {
+	if rec.isCommit && l.cfg.Broker.IsShared() && len(rec.Acks) > 0 {
+		l.tryClaim(&rec.claims, rec.Acks) // It is too late to wait for a rival.
+	}
+}
+
+// removeLateInputs waits until the streams have removed the acked messages of an applied record, if its acks were so
+// late that the messages may have been redelivered. The record may lack claims, so afterwards only their absence keeps
+// a second COMMIT out. A consumer also confirms an ack while its stream has no leader to remove the message.
+func (l *Log) removeLateInputs(rec *redoRecord) error {
+	if !l.cfg.Broker.IsShared() || len(rec.Acks) == 0 || time.Since(rec.createdAt) < l.cfg.Broker.AckWait()/2 {
+		return nil
+	}
+	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error { return l.removeAckedMessages(ctx, new(streamCache), rec) })
 }
 
 // tryClaim adds the messages to own, until it finds one that another set has. It returns that set, or nil.

@@ -176,7 +176,11 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 	if len(rec.fastBatchStarts) < len(rec.parts) {
 		deferral = broker.Deferral{} // The caller waits for the sync of the other parts.
 	}
+	l.claimWhileApplying(rec)
 	if err = l.apply(rec, reservations, writtenAt, deferral, onAcked); err == nil {
+		err = l.removeLateInputs(rec)
+	}
+	if err == nil {
 		l.scheduleCleanup(rec, true)
 		return nil
 	}

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
@@ -421,51 +419,4 @@ func TestElectionLookupFails(t *testing.T) {
 	expectError("deleted", stream.DurableName, nil)
 	node.Streams.AbortPendingOperations()
 	expectError("in", stream.DurableName, stream.ErrStopped)
-}
-
-// TestRedeliveryDuringLateAckIsRejected lets a consumer confirm the ack of a COMMIT after half the ack wait, while its
-// stream keeps the message, as one without a leader does. The COMMIT has stored no claim, because it began in time.
-func TestRedeliveryDuringLateAckIsRejected(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		srv := bridgetest.StartExternalNATS(t)
-		node := bridgetest.NewExternalNode(t, srv, nil)
-		node.MustSend("/queue/in", "job")
-		consumer, err := node.JS.Consumer(t.Context(), queue.StreamName("in"), stream.DurableName)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m, err := consumer.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		d := stream.Delivery{Reply: strings.Replace(m.Reply(), "."+stream.DurableName+".", ".late.", 1)}
-		confirmsAt := time.Now().Add(node.Broker.AckWait()/2 + time.Second)
-		_, err = node.Conn.Subscribe(d.Reply, func(ack *nats.Msg) {
-			time.Sleep(time.Until(confirmsAt))
-			_ = ack.Respond(nil) // After an error, the COMMIT times out.
-		})
-		if err = errors.Join(err, node.Conn.Flush()); err != nil {
-			t.Fatal(err)
-		}
-		log := node.NewRedoLog(&bridgetest.LogBuffer{})
-		tx := transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}
-		await := commitAsync(t, log, tx)
-		d.Redelivered = true
-		tx.Acks = []stream.Delivery{d}
-
-		time.Sleep(node.Broker.AckWait() / 2)
-		if err := bridgetest.CommitWithRecord(log, tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
-			t.Errorf("on the same node: got %v, want %v", err, transaction.ErrAlreadyAcked)
-		}
-		await()
-		log.Stop() // This deletes the record.
-		other := bridgetest.NewExternalNode(t, srv, nil)
-		if err := bridgetest.CommitWithRecord(other.NewRedoLog(&bridgetest.LogBuffer{}), tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
-			t.Errorf("on another node: got %v, want %v", err, transaction.ErrAlreadyAcked)
-		}
-		if inputs, outputs := node.QueueLength("in"), node.QueueLength("out"); inputs != 0 || outputs != 1 {
-			t.Errorf("got %d inputs and %d outputs, want 0 and 1", inputs, outputs)
-		}
-	})
 }

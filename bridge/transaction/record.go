@@ -115,6 +115,10 @@ func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadl
 		ids, retention = []string{rec.id}, claimRetention
 	}
 	l.recordStream.PublishWindow.Acquire(len(chunks)+len(ids), size)
+	if time.Now().After(deadline) { // Publish would still send the record once, although its acks may be outdated.
+		l.recordStream.PublishWindow.Release(len(chunks)+len(ids), size)
+		return stream.ErrTimeout
+	}
 	if len(ids) == 0 {
 		l.recordStream.Publish(timeoutStart, size, func(err error) { done <- err }, chunks...)
 	} else {

@@ -21,16 +21,8 @@ const pendingPollInterval = 5 * time.Millisecond
 // the count to catch up or for ctx to end.
 func (b *Broker) WaitForUndelivered(ctx context.Context, stream, consumer string, lastSeq uint64) (*jetstream.ConsumerInfo, error) {
 	for {
-		c, err := b.JS.Consumer(ctx, stream, consumer)
-		if err != nil {
-			return nil, err
-		}
-		info := c.CachedInfo()
-		if found, err := b.hasUndelivered(ctx, info, lastSeq); err != nil || !found {
-			return nil, err
-		}
-		if info.NumPending > 0 {
-			return info, nil
+		if info, err := b.FindUndelivered(ctx, stream, consumer, lastSeq); info == nil || info.NumPending > 0 {
+			return info, err
 		}
 		select {
 		case <-time.After(pendingPollInterval):
@@ -40,13 +32,21 @@ func (b *Broker) WaitForUndelivered(ctx context.Context, stream, consumer string
 	}
 }
 
-// hasUndelivered reports whether the stream has a message for the consumer after its last delivery and up to lastSeq.
-func (b *Broker) hasUndelivered(ctx context.Context, info *jetstream.ConsumerInfo, lastSeq uint64) (bool, error) {
+// FindUndelivered is like WaitForUndelivered, but does not wait for the count.
+func (b *Broker) FindUndelivered(ctx context.Context, stream, consumer string, lastSeq uint64) (*jetstream.ConsumerInfo, error) {
+	c, err := b.JS.Consumer(ctx, stream, consumer)
+	if err != nil {
+		return nil, err
+	}
+	info := c.CachedInfo()
 	filters := info.Config.FilterSubjects
 	if len(filters) == 0 {
 		filters = []string{cmp.Or(info.Config.FilterSubject, ">")}
 	}
-	return b.HasMessageInRange(ctx, info.Stream, filters, info.Delivered.Stream+1, lastSeq)
+	if found, err := b.HasMessageInRange(ctx, stream, filters, info.Delivered.Stream+1, lastSeq); err != nil || !found {
+		return nil, err
+	}
+	return info, nil
 }
 
 // HasMessageInRange asks the leader of a stream whether a message from firstSeq to lastSeq, inclusive, matches one of

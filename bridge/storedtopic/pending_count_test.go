@@ -1,8 +1,10 @@
 package storedtopic_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
+	"math"
 	"sync/atomic"
 	"testing"
 
@@ -19,11 +21,11 @@ import (
 )
 
 // delayPendingCount simulates a queue whose messages JetStream has stored, but not yet counted as pending. The queue's
-// consumer reports no pending messages and responds "no messages" to pulls, until its state has been read four times.
-func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string) {
+// consumer reports no pending messages and responds "no messages" to pulls that do not wait, until its state has been
+// read lastLaggingRead times.
+func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string, lastLaggingRead int32) {
 	node.T.Helper()
 	var readCount atomic.Int32
-	const lastLaggingRead = 4
 	handlers := map[string]nats.MsgHandler{
 		"INFO": func(m *nats.Msg) {
 			response, err := node.Conn.Request("forwarded.INFO", m.Data, poll.Timeout)
@@ -38,7 +40,7 @@ func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string
 			_ = m.Respond(data)
 		},
 		"MSG.NEXT": func(m *nats.Msg) {
-			if readCount.Load() <= lastLaggingRead {
+			if readCount.Load() <= lastLaggingRead && bytes.Contains(m.Data, []byte("no_wait")) {
 				_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
 			} else {
 				_ = node.Conn.PublishRequest("forwarded.MSG.NEXT", m.Reply, m.Data)
@@ -56,7 +58,7 @@ func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string
 }
 
 // TestOperationsWithLaggingPendingCount checks that a move, a redrive and a purge include the messages that were stored
-// just before they started.
+// just before they started. A move and a redrive also work if the count stays wrong, as after a crash of a cluster.
 func TestOperationsWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	for name, operation := range map[string]func(*bridgetest.Node) (count int, err error){
@@ -80,7 +82,11 @@ func TestOperationsWithLaggingPendingCount(t *testing.T) {
 			for range 3 {
 				node.StoreDeadLetter("letter")
 			}
-			delayPendingCount(node, srv, "dlq.x")
+			if name == "purge" {
+				delayPendingCount(node, srv, "dlq.x", 4)
+			} else {
+				delayPendingCount(node, srv, "dlq.x", math.MaxInt32)
+			}
 			if count, err := operation(node); count != 3 || err != nil {
 				t.Errorf("got %d messages and the error %v, want 3 messages", count, err)
 			}

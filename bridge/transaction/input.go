@@ -374,7 +374,7 @@ func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.Deli
 		return nil, err
 	}
 	for lastSeq := consumer.CachedInfo().Delivered.Stream; lastSeq < targetDelivery.Sequence; {
-		fetchedMsgs, err := l.fetch(consumer.CachedInfo(), consumerFetchBatchSize)
+		fetchedMsgs, err := l.fetch(consumer.CachedInfo(), consumerFetchBatchSize, 0)
 		for _, m := range fetchedMsgs {
 			info, _ := message.ParseAckSubject(m.Reply)
 			lastSeq, fetchedDeliveries = max(lastSeq, info.Sequence), append(fetchedDeliveries, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
@@ -386,10 +386,10 @@ func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.Deli
 	return fetchedDeliveries, nil
 }
 
-// fetch returns up to maxMessages messages that a consumer has available now. On an error, it also returns the messages
-// received so far.
-func (l *Log) fetch(consumer *jetstream.ConsumerInfo, maxMessages int) (msgs []*nats.Msg, err error) {
-	req := stream.FetchRequest{Stream: consumer.Stream, Consumer: consumer.Name, MaxMessages: maxMessages}
+// fetch returns up to maxMessages messages that a consumer has available now, or within wait. On an error, it also
+// returns the messages received so far.
+func (l *Log) fetch(consumer *jetstream.ConsumerInfo, maxMessages int, wait time.Duration) (msgs []*nats.Msg, err error) {
+	req := stream.FetchRequest{Stream: consumer.Stream, Consumer: consumer.Name, MaxMessages: maxMessages, Wait: wait}
 	if consumer.Config.MaxAckPending > 0 {
 		req.Wait = time.Second // Such a consumer may never respond to a no-wait pull when it has no messages.
 	}

@@ -181,18 +181,19 @@ func (m *mover) moveAvailable(ctx context.Context) {
 }
 
 // fetch returns up to maxMessages messages from the consumer. If the consumer appears to be empty, fetch checks the
-// stream, because JetStream may not have counted the newest messages yet.
+// stream. JetStream may not have counted the newest messages yet, and after a crash of a cluster its count can stay too
+// low. Only a pull that waits ignores the count.
 func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
-	msgs, err := m.log.fetch(m.consumer, maxMessages)
+	msgs, err := m.log.fetch(m.consumer, maxMessages, 0)
 	if err != nil || len(msgs) > 0 || m.deliveredSeq >= m.lastSeq {
 		return msgs, err
 	}
 	ctx, cancel := m.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 	defer cancel()
-	if info, err := m.log.cfg.Broker.WaitForUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
+	if info, err := m.log.cfg.Broker.FindUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
 		return nil, err
 	}
-	return m.log.fetch(m.consumer, maxMessages)
+	return m.log.fetch(m.consumer, 1, time.Second)
 }
 
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.

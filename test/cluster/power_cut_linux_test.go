@@ -121,7 +121,9 @@ func (p *powerCutTest) runCut(prelude prelude) {
 	p.ledger.clients.Wait()
 	p.ledger.cutCount++
 
-	p.checkBackups()
+	if p.ledger.cutCount == 1 { // The backups take as long as a cut, and the first prelude is random.
+		p.checkBackups()
+	}
 	p.checkReplicas(logsBefore)
 	if p.t.Failed() {
 		p.t.FailNow() // A start would change the evidence.

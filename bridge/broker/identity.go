@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // This file sends the greetings that admission.go describes, and keeps the cluster's ID.
@@ -36,7 +37,7 @@ type identity struct {
 
 // loadIdentity reads the cluster's ID and the members' addresses from the data directory. The directory may be a copy,
 // which must not dial the original's nodes. loadIdentity therefore forgets the addresses if cluster.routes has changed,
-// and fails if it still lists the original. ownRoute is the route to this node in a list that could found a cluster.
+// and fails if it still lists the original. ownRoute is the result of findOwnRoute.
 func (b *Broker) loadIdentity(opts *server.Options, ownRoute string) error {
 	c := b.cluster
 	addresses, err := nodestore.MemberAddresses(b.storeDir)
@@ -51,6 +52,9 @@ func (b *Broker) loadIdentity(opts *server.Options, ownRoute string) error {
 		return fmt.Errorf("this data directory may be a copy of the node %s, which has run at %s: cluster.routes lists that address, "+
 			"but none of this node; to run a copy of a cluster, list only the copy's nodes in cluster.routes; "+
 			"if the node has moved, list its new address there", c.nodeName, saved.OwnRoute)
+	}
+	if len(c.cfg.Routes) < config.MinClusterSize {
+		ownRoute = "" // It may be a name for all nodes, which need not lead to this one at the next start.
 	}
 	if routes := slices.Sorted(slices.Values(c.cfg.Routes)); !slices.Equal(routes, saved.Routes) || ownRoute != saved.OwnRoute {
 		if len(addresses) > 0 && haveRoutesChanged(routes, saved.Routes, addresses) {

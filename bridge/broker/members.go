@@ -97,11 +97,7 @@ func (b *Broker) updateMembers(reachableNames []string) {
 func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) error {
 	c := b.cluster
 	ownRoute := findOwnRoute(ctx, c.cfg)
-	foundingRoute := ownRoute
-	if len(c.cfg.Routes) < config.MinClusterSize {
-		foundingRoute = ""
-	}
-	if err := b.loadIdentity(opts, foundingRoute); err != nil {
+	if err := b.loadIdentity(opts, ownRoute); err != nil {
 		return err
 	}
 	for _, address := range *c.savedAddresses.Load() {
@@ -109,7 +105,7 @@ func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) er
 			opts.Routes = append(opts.Routes, routeURL(c.cfg, address))
 		}
 	}
-	if foundingRoute == "" || c.hasBeenMember() || c.identity.saved.ClusterID != "" {
+	if ownRoute == "" || len(c.cfg.Routes) < config.MinClusterSize || c.hasBeenMember() || c.identity.saved.ClusterID != "" {
 		preventFounding(opts)
 	}
 	opts.Tags.Add(NodeTag(c.nodeName))

@@ -106,7 +106,8 @@ func TestCopyOfCluster(t *testing.T) {
 	must(t, errors.Join(os.Remove(filepath.Join(olderCopy, "natstomp-cluster")), os.Remove(filepath.Join(dirs[2], "natstomp-cluster"))))
 	(&cluster{nodes: nodes}).restart(t, 1, 2)
 	expectRefusedStart(t, oldAddressError, dirs[0], "node-1", addresses)
-	(&cluster{nodes: nodes}).restart(t, 0)
+	nodes[0] = testserver.StartClusterNodeInDir(t, nodes[0].StoreDir(), "node-1", addresses[0], addresses[:2]) // The original may shorten its list.
+	testserver.WaitUntilReady(t, nodes[0])
 	expectRefusedStart(t, copyError, olderCopy, "node-2", addresses)
 
 	var copies []*testserver.Server

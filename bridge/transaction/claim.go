@@ -81,7 +81,11 @@ func (l *Log) removeLateInputs(rec *redoRecord) error {
 	if !l.cfg.Broker.IsShared() || len(rec.Acks) == 0 || time.Since(rec.createdAt) < l.cfg.Broker.AckWait()/2 {
 		return nil
 	}
-	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error { return l.removeAckedMessages(ctx, new(streamCache), rec) })
+	client, streams := l.cfg.Bridge.Streams, new(streamCache)
+	return stream.TryInParallel(client.Lifetime(), maxParallelReads(rec.Acks), rec.Acks, func(_ context.Context, d stream.Delivery) error {
+		one := &redoRecord{Transaction: Transaction{Acks: []stream.Delivery{d}}}
+		return client.Retry(func(ctx context.Context) error { return l.removeAckedMessages(ctx, streams, one) })
+	})
 }
 
 // tryClaim adds the messages to own, until it finds one that another set has. It returns that set, or nil.

@@ -141,14 +141,14 @@ type input struct {
 // checkStillUnacked asks JetStream about each delivery, and returns ErrAlreadyAcked if one has been acked. If isMove is
 // true, a discarded message counts as acked. It skips deliveries that do not come from a consumer.
 func (l *Log) checkStillUnacked(ctx context.Context, deliveries []stream.Delivery, isMove bool) error {
-	byConsumer, streams, maxSize := make(map[[2]string][]*input), new(streamCache), 1
+	byConsumer, streams := make(map[[2]string][]*input), new(streamCache)
 	for _, d := range deliveries {
 		if info, ok := message.ParseAckSubject(d.Reply); ok {
 			key := [2]string{info.Stream, info.Consumer}
-			byConsumer[key], maxSize = append(byConsumer[key], &input{delivery: d, info: info}), max(maxSize, d.Size)
+			byConsumer[key] = append(byConsumer[key], &input{delivery: d, info: info})
 		}
 	}
-	limit := min(max(stream.MaxPageBytes/maxSize, 1), stream.MaxParallelRequests)
+	limit := maxParallelReads(deliveries)
 	return stream.TryInParallel(ctx, limit, slices.Collect(maps.Values(byConsumer)), func(ctx context.Context, inputs []*input) error {
 		source, err := l.cachedStream(ctx, streams, inputs[0].info.Stream)
 		if err == nil {
@@ -163,12 +163,21 @@ func (l *Log) checkStillUnacked(ctx context.Context, deliveries []stream.Deliver
 	})
 }
 
+// maxParallelReads returns how many of the delivered messages may be read at a time.
+func maxParallelReads(deliveries []stream.Delivery) int {
+	maxSize := 1
+	for _, d := range deliveries {
+		maxSize = max(maxSize, d.Size)
+	}
+	return min(max(stream.MaxPageBytes/maxSize, 1), stream.MaxParallelRequests)
+}
+
 // markAcked sets looksAcked for the inputs of one consumer. An acked message leaves a queue at once, but stays in the
 // stream of a durable subscription. An external NATS server reveals such an ack only when the subscription has no older
 // unacked message.
-func (l *Log) markAcked(ctx context.Context, source jetstream.Stream, inputs []*input, maxParallelReads int) error {
+func (l *Log) markAcked(ctx context.Context, source jetstream.Stream, inputs []*input, limit int) error {
 	if retention := source.CachedInfo().Config.Retention; retention != jetstream.LimitsPolicy {
-		err := stream.TryInParallel(ctx, maxParallelReads, inputs, func(ctx context.Context, in *input) error {
+		err := stream.TryInParallel(ctx, limit, inputs, func(ctx context.Context, in *input) error {
 			_, err := readMessage(ctx, source, in.info)
 			if in.looksAcked = errors.Is(err, jetstream.ErrMsgNotFound); in.looksAcked {
 				return nil

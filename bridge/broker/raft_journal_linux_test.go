@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
@@ -88,7 +87,7 @@ func TestFailedJournalStopsNode(t *testing.T) {
 		var nodes []*connector.Server
 		var dirs []string
 		for i, address := range routes {
-			dirs = append(dirs, natstest.StoreDir(t))
+			dirs = append(dirs, filepath.Join(rig.SubprocessDir(), strconv.Itoa(i)))
 			cfg := rig.Config(dirs[i])
 			cfg.NATS.Embedded.Durability = config.DurabilityFsync
 			cfg.Cluster.Name = fmt.Sprint("node-", i)

@@ -4,35 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// pendingPollInterval is how often WaitForUndelivered reads the consumer's pending count.
-const pendingPollInterval = 5 * time.Millisecond
-
-// WaitForUndelivered returns the state of a consumer that has not yet delivered a stored message with a sequence of at
-// most lastSeq. It returns nil if there is no such message. The NumPending of the result is positive.
+// FindUndelivered returns the state of a consumer that has not yet delivered a stored message with a sequence of at
+// most lastSeq. It returns nil if there is no such message.
 //
-// JetStream confirms a message before it adds the message to the consumer's pending count. Until then, the consumer
-// appears to be empty, and a no-wait pull returns nothing. WaitForUndelivered therefore reads the stream, and waits for
-// the count to catch up or for ctx to end.
-func (b *Broker) WaitForUndelivered(ctx context.Context, stream, consumer string, lastSeq uint64) (*jetstream.ConsumerInfo, error) {
-	for {
-		if info, err := b.FindUndelivered(ctx, stream, consumer, lastSeq); info == nil || info.NumPending > 0 {
-			return info, err
-		}
-		select {
-		case <-time.After(pendingPollInterval):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("waiting for consumer %s to count its messages: %w", consumer, ctx.Err())
-		}
-	}
-}
-
-// FindUndelivered is like WaitForUndelivered, but does not wait for the count.
+// The NumPending of the result can be 0. JetStream confirms a message before it counts it, and after a crash of a
+// cluster the count can stay too low. Only a pull that waits gets such a message.
 func (b *Broker) FindUndelivered(ctx context.Context, stream, consumer string, lastSeq uint64) (*jetstream.ConsumerInfo, error) {
 	c, err := b.JS.Consumer(ctx, stream, consumer)
 	if err != nil {

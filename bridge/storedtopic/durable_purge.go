@@ -85,11 +85,11 @@ func (p *purger) fetchInfo() (*jetstream.ConsumerInfo, error) {
 // counted as pending.
 func (p *purger) purgeUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) error {
 	for {
-		if err := p.skipUndelivered(info, lastSeq); err != nil || !p.hasTimeLeft() {
+		if err := p.skipUndelivered(info, lastSeq, info.NumPending, 0); err != nil || !p.hasTimeLeft() {
 			return err
 		}
 		ctx, cancel := p.client.WithTimeout(stream.APITimeout)
-		latest, err := p.broker.WaitForUndelivered(ctx, p.stream, p.consumer, lastSeq)
+		latest, err := p.broker.FindUndelivered(ctx, p.stream, p.consumer, lastSeq)
 		cancel()
 		if latest == nil {
 			return err
@@ -97,18 +97,24 @@ func (p *purger) purgeUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) 
 		if info.NumPending > 0 && latest.Delivered.Stream == info.Delivered.Stream {
 			return nil // The consumer has counted its messages, but does not deliver them. Another attempt would not help.
 		}
-		info = latest
+		if info = latest; info.NumPending == 0 {
+			if err := p.skipUndelivered(info, lastSeq, 1, time.Second); err != nil {
+				return err
+			}
+		}
 	}
 }
 
 // skipUndelivered pulls and acks the messages up to lastSeq. If it receives later messages, it requeues them.
-// Requeuing flags a message as redelivered, so it pulls at most info.NumPending new messages.
-func (p *purger) skipUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) error {
-	maxBytes, undeliveredCount := int(p.broker.ControlConn.MaxPayload())+skipBytes, info.NumPending
+// Requeuing flags a message as redelivered, so it pulls at most undeliveredCount new messages. It waits for each
+// pull for at most wait.
+func (p *purger) skipUndelivered(info *jetstream.ConsumerInfo, lastSeq, undeliveredCount uint64, wait time.Duration) error {
+	maxBytes := int(p.broker.ControlConn.MaxPayload()) + skipBytes
 	for seq := info.Delivered.Stream; seq < lastSeq && undeliveredCount > 0 && p.hasTimeLeft(); {
 		var ackSubjects, nackSubjects []string
 		req := stream.FetchRequest{
 			Stream: p.stream, Consumer: p.consumer, MaxMessages: int(min(maxSkipMessages, lastSeq-seq, undeliveredCount)), MaxBytes: maxBytes,
+			Wait: wait,
 		}
 		ctx, cancel := p.client.WithTimeout(stream.APITimeout)
 		err := p.client.Fetch(ctx, req, func(m *nats.Msg, delivery message.DeliveryInfo) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"math"
 	"sync/atomic"
 	"testing"
 
@@ -20,12 +19,12 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
-// delayPendingCount simulates a queue whose messages JetStream has stored, but not yet counted as pending. The queue's
-// consumer reports no pending messages and responds "no messages" to pulls that do not wait, until its state has been
-// read lastLaggingRead times.
-func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string, lastLaggingRead int32) {
+// hidePendingCount simulates a queue whose messages JetStream has stored, but not yet counted as pending. The queue's
+// consumer reports no pending messages and responds "no messages" to pulls that do not wait. The first pull that
+// waits gets nothing either, as from a replica that lags.
+func hidePendingCount(node *bridgetest.Node, srv *server.Server, channel string) {
 	node.T.Helper()
-	var readCount atomic.Int32
+	var hasWaited atomic.Bool
 	handlers := map[string]nats.MsgHandler{
 		"INFO": func(m *nats.Msg) {
 			response, err := node.Conn.Request("forwarded.INFO", m.Data, poll.Timeout)
@@ -33,14 +32,12 @@ func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string
 			if err != nil || json.Unmarshal(response.Data, &info) != nil {
 				return // The test has closed the connection, or the caller's request times out.
 			}
-			if readCount.Add(1) <= lastLaggingRead {
-				info["num_pending"] = 0
-			}
+			info["num_pending"] = 0
 			data, _ := json.Marshal(info)
 			_ = m.Respond(data)
 		},
 		"MSG.NEXT": func(m *nats.Msg) {
-			if readCount.Load() <= lastLaggingRead && bytes.Contains(m.Data, []byte("no_wait")) {
+			if bytes.Contains(m.Data, []byte("no_wait")) || !hasWaited.Swap(true) {
 				_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
 			} else {
 				_ = node.Conn.PublishRequest("forwarded.MSG.NEXT", m.Reply, m.Data)
@@ -58,7 +55,7 @@ func delayPendingCount(node *bridgetest.Node, srv *server.Server, channel string
 }
 
 // TestOperationsWithLaggingPendingCount checks that a move, a redrive and a purge include the messages that were stored
-// just before they started. A move and a redrive also work if the count stays wrong, as after a crash of a cluster.
+// just before they started, even if the count stays wrong, as after a crash of a cluster.
 func TestOperationsWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	for name, operation := range map[string]func(*bridgetest.Node) (count int, err error){
@@ -82,11 +79,7 @@ func TestOperationsWithLaggingPendingCount(t *testing.T) {
 			for range 3 {
 				node.StoreDeadLetter("letter")
 			}
-			if name == "purge" {
-				delayPendingCount(node, srv, "dlq.x", 4)
-			} else {
-				delayPendingCount(node, srv, "dlq.x", math.MaxInt32)
-			}
+			hidePendingCount(node, srv, "dlq.x")
 			if count, err := operation(node); count != 3 || err != nil {
 				t.Errorf("got %d messages and the error %v, want 3 messages", count, err)
 			}

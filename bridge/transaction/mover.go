@@ -181,8 +181,7 @@ func (m *mover) moveAvailable(ctx context.Context) {
 }
 
 // fetch returns up to maxMessages messages from the consumer. If the consumer appears to be empty, fetch checks the
-// stream. JetStream may not have counted the newest messages yet, and after a crash of a cluster its count can stay too
-// low. Only a pull that waits ignores the count.
+// stream; see Broker.FindUndelivered.
 func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
 	msgs, err := m.log.fetch(m.consumer, maxMessages, 0)
 	if err != nil || len(msgs) > 0 || m.deliveredSeq >= m.lastSeq {
@@ -190,10 +189,16 @@ func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
 	}
 	ctx, cancel := m.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 	defer cancel()
-	if info, err := m.log.cfg.Broker.FindUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
-		return nil, err
+	for {
+		info, err := m.log.cfg.Broker.FindUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq)
+		if info == nil {
+			return nil, err
+		}
+		// A consumer that has counted its messages, but does not deliver them, is at its limit of unacked messages.
+		if msgs, err = m.log.fetch(m.consumer, 1, time.Second); err != nil || len(msgs) > 0 || info.NumPending > 0 {
+			return msgs, err
+		}
 	}
-	return m.log.fetch(m.consumer, 1, time.Second)
 }
 
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.

@@ -161,15 +161,18 @@ func (n *Node) listGaps(ctx context.Context, streamName string) ([]sequenceRange
 	defer cancel()
 	var info struct {
 		broker.APIResponse
-		State jetstream.StreamState `json:"state"`
+		jetstream.StreamInfo
 	}
 	err := n.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+streamName, map[string]any{"deleted_details": true}, &info)
+	if _, err := stream.FromLeader(&info.StreamInfo, err); err != nil {
+		return nil, err
+	}
 	var gaps sequenceSet
 	for _, sequence := range info.State.Deleted {
 		gaps.add(sequence)
 	}
 	// The head of the stream may have moved past some of the gaps since the caller has looked.
-	return append(gaps, sequenceRange{1, max(info.State.FirstSeq, 1) - 1}), err
+	return append(gaps, sequenceRange{1, max(info.State.FirstSeq, 1) - 1}), nil
 }
 
 // gapSearch finds the removed messages of a stream that has too many gaps to list them. It halves each range in which

@@ -35,7 +35,7 @@ func (r *restoration) findExisting(s *plannedStream) (existing *existingStream, 
 		if s.kind == redoStream {
 			filter = transaction.RecordSubjects
 		}
-		info, err := handle.Info(ctx, jetstream.WithSubjectFilter(filter))
+		info, err := stream.FromLeader(handle.Info(ctx, jetstream.WithSubjectFilter(filter)))
 		if err == nil {
 			existing = &existingStream{config: info.Config, content: describeContent(s.kind, &info.State)}
 		}

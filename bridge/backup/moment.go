@@ -179,10 +179,7 @@ func (c *creation) updateCopy(ctx context.Context, p pass, name string, info *je
 // findInfo returns the state of a stream according to its leader.
 func (n *Node) findInfo(name string) (info *jetstream.StreamInfo, err error) {
 	err = n.streams.Retry(func(ctx context.Context) error {
-		info, err = n.streams.StreamInfo(ctx, name)
-		if err == nil && info.Cluster != nil && info.Cluster.Leader == "" {
-			return stream.ErrTimeout // An outdated replica may have responded.
-		}
+		info, err = stream.FromLeader(n.streams.StreamInfo(ctx, name))
 		return err
 	})
 	return info, err

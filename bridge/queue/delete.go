@@ -208,7 +208,7 @@ func (m *Manager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time
 	if onlyIfEmpty {
 		timeout = shortUsageResponseTimeout
 	}
-	info, err := m.cfg.Streams.StreamInfo(ctx, q.stream.Name)
+	info, err := stream.FromLeader(m.cfg.Streams.StreamInfo(ctx, q.stream.Name))
 	if err != nil {
 		return err
 	}
@@ -311,7 +311,7 @@ func (m *Manager) Delete(route router.Route) error {
 			q.stream.SetCreationTime(s.CachedInfo())
 			q = m.table.add(route.Channel, q)
 		}
-		info, err := s.Info(ctx, jetstream.WithSubjectFilter(q.subject))
+		info, err := stream.FromLeader(s.Info(ctx, jetstream.WithSubjectFilter(q.subject)))
 		if err == nil && len(info.State.Subjects) == 0 && q.stream.PublishWindow.IsUnused() {
 			_, err = m.cfg.Broker.PurgeSubject(ctx, q.stream.Name, q.stream.DedupMarkerSubject(">"))
 		}

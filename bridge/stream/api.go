@@ -164,6 +164,15 @@ func (c *Client) StreamInfo(ctx context.Context, streamName string) (*jetstream.
 	return s.CachedInfo(), nil
 }
 
+// FromLeader passes on the result of a request for a stream's state, unless an outdated replica may have responded.
+// Every replica responds while it knows no leader. The error then matches ErrTimeout, so that Retry asks again.
+func FromLeader(info *jetstream.StreamInfo, err error) (*jetstream.StreamInfo, error) {
+	if err == nil && info.Cluster != nil && info.Cluster.Leader == "" {
+		return nil, fmt.Errorf("%w: the stream %s has no leader", ErrTimeout, info.Config.Name)
+	}
+	return info, err
+}
+
 // FindStream looks up a stream by name, with the retries of Retry.
 func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	err = c.Retry(func(ctx context.Context) (err error) {

@@ -83,8 +83,7 @@ func (l *Log) removeLateInputs(rec *redoRecord) error {
 	}
 	client, streams := l.cfg.Bridge.Streams, new(streamCache)
 	return stream.TryInParallel(client.Lifetime(), maxParallelReads(rec.Acks), rec.Acks, func(_ context.Context, d stream.Delivery) error {
-		one := &redoRecord{Transaction: Transaction{Acks: []stream.Delivery{d}}}
-		return client.Retry(func(ctx context.Context) error { return l.removeAckedMessages(ctx, streams, one) })
+		return client.Retry(func(ctx context.Context) error { return l.removeAckedMessage(ctx, streams, d, rec.createdAt) })
 	})
 }
 

@@ -323,44 +323,55 @@ func readMessage(ctx context.Context, source jetstream.Stream, info message.Deli
 	return m, err
 }
 
-// removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
-// crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
-// deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
-func (l *Log) removeAckedMessages(ctx context.Context, streams *streamCache, rec *redoRecord) error {
-	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
-	// consumer needs to be read only once.
-	for _, d := range slices.Backward(rec.Acks) {
-		info, ok := message.ParseAckSubject(d.Reply)
-		if !ok {
-			continue
-		}
-		source, err := l.cachedStream(ctx, streams, info.Stream)
-		if err == nil {
-			_, err = readMessage(ctx, source, info)
-		}
-		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if source.CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			fetchedDeliveries, fetchErr := l.fetchUpToDelivery(ctx, info, rec.createdAt)
-			err = errors.Join(fetchErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetchedDeliveries))
-		} else if err = source.DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes,
-			// or another node may have deleted the message first. Try an ack instead, and ignore the error if the
-			// message is gone afterwards.
-			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
-			if _, readErr := readMessage(ctx, source, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
-				err = nil
-			}
-		}
-		if err != nil {
-			return err
-		}
+// removeAckedMessages repeats the acks of a record that was created at recordCreatedAt. A plain ack is not enough,
+// because after a crash the consumer may have forgotten that it delivered the message.
+func (l *Log) removeAckedMessages(ctx context.Context, streams *streamCache, acks []stream.Delivery, recordCreatedAt time.Time) error {
+	limit := maxParallelReads(acks)
+	if !l.cfg.Broker.IsShared() {
+		// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so
+		// each consumer needs to be read only once.
+		limit = 1
+		acks = slices.Clone(acks)
+		slices.Reverse(acks)
 	}
-	return nil
+	return stream.TryInParallel(ctx, limit, acks, func(ctx context.Context, d stream.Delivery) error {
+		return l.removeAckedMessage(ctx, streams, d, recordCreatedAt)
+	})
+}
+
+// removeAckedMessage deletes a message from a work-queue stream. In any other stream, it first fetches the message from
+// the consumer again, and then acks it.
+func (l *Log) removeAckedMessage(ctx context.Context, streams *streamCache, d stream.Delivery, recordCreatedAt time.Time) error {
+	info, ok := message.ParseAckSubject(d.Reply)
+	if !ok {
+		return nil
+	}
+	d = stream.Delivery{Reply: d.Reply, Sequence: d.Sequence} // Its subscription must not count or hold a second ack.
+	source, err := l.cachedStream(ctx, streams, info.Stream)
+	if err == nil {
+		_, err = readMessage(ctx, source, info)
+	}
+	if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if source.CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
+		fetchedDeliveries, fetchErr := l.fetchUpToDelivery(ctx, info, recordCreatedAt)
+		return errors.Join(fetchErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetchedDeliveries))
+	}
+	if err = source.DeleteMsg(ctx, info.Sequence); !errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
+		return err
+	}
+	// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes, or
+	// another node may have deleted the message first. Try an ack instead, and ignore the error if the message is gone
+	// afterwards.
+	err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
+	if _, readErr := readMessage(ctx, source, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
+		return nil
+	}
+	return err
 }
 
 // fetchUpToDelivery fetches messages from a consumer until the consumer has delivered targetDelivery. It returns the

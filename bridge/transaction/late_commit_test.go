@@ -1,12 +1,14 @@
 package transaction_test
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -75,6 +77,40 @@ func TestRedeliveryDuringLateAckIsRejected(t *testing.T) {
 		}
 		if inputs, outputs := node.QueueLength("in"), node.QueueLength("out"); inputs != 0 || outputs != 1 {
 			t.Errorf("got %d inputs and %d outputs, want 0 and 1", inputs, outputs)
+		}
+	})
+}
+
+// TestOutdatedReplicaHidesNoRecord commits a redelivered message right after a partition. Until the redo stream has a
+// leader, a replica responds that lacks the record which has consumed the message.
+func TestOutdatedReplicaHidesNoRecord(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartExternalNATS(t)
+		node := bridgetest.NewExternalNode(t, srv, nil)
+		d := stream.Delivery{Reply: fetchJob(t, node)}
+		commitWithoutAck(node.Node, node.NewSingleSend("/queue/out"), d)
+		log := node.NewRedoLog(&bridgetest.LogBuffer{})
+		info, err := node.Streams.StreamInfo(t.Context(), transaction.StreamName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		info.State = jetstream.StreamState{}
+		info.Cluster = &jetstream.ClusterInfo{Name: "leaderless"}
+		outdated, _ := json.Marshal(info) // It has been decoded from JSON.
+		subject := "$JS.API.STREAM.INFO." + transaction.StreamName
+		_, err = node.Conn.Subscribe("replica", func(m *nats.Msg) { _ = m.Respond(outdated) })
+		if err = errors.Join(err, node.Conn.Flush(), srv.GlobalAccount().AddMapping(subject, "replica")); err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(time.Second, func() { srv.GlobalAccount().RemoveMapping(subject) })
+
+		d.Redelivered = true
+		if err := bridgetest.CommitWithRecord(log, newJobResult(node, d)); !errors.Is(err, transaction.ErrAlreadyAcked) {
+			t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
+		}
+		if got := node.QueueLength("out"); got != 1 {
+			t.Errorf("got %d outputs, want 1", got)
 		}
 	})
 }

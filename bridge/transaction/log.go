@@ -150,6 +150,11 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
 // in progress.
 func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
+	if !l.recordStream.IsKnownToExist() { // This can take so long that an earlier check of the acks would expire.
+		if err := l.cfg.Bridge.Streams.Retry(l.recordStream.EnsureExists); err != nil {
+			return writtenAt, err
+		}
+	}
 	if err := l.claim(rec, l.exposedAcks(rec.Acks)); err != nil {
 		return writtenAt, err
 	}

@@ -37,7 +37,7 @@ func (l *Log) confirmAcks(cleanups []pendingCleanup) []pendingCleanup {
 			}
 			return electedAt[info.Stream].Before(c.recordCreatedAt)
 		})
-		if l.removeAckedMessages(ctx, streams, &redoRecord{Transaction: Transaction{Acks: doubtful}}) == nil {
+		if l.removeAckedMessages(ctx, streams, doubtful, c.recordCreatedAt) == nil {
 			return false
 		}
 		l.unmarkRecordsInProgress(c.recordIDs...)

@@ -20,7 +20,7 @@ import (
 // that queue for a replicated one. Real restarts are in TestCrashOfAllServersWhileHeld in test/external.
 func newForgottenAck(t *testing.T) (*bridgetest.ExternalNode, jetstream.Consumer, transaction.Transaction) {
 	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	node.MustSend("/queue/in", "job")
+	reply := strings.Replace(fetchJob(t, node), "."+stream.DurableName+".", ".forgetful.", 1)
 	st, _, err := node.Queues.StreamForSend(node.Route("/queue/in", router.Send), "", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -35,11 +35,6 @@ func newForgottenAck(t *testing.T) (*bridgetest.ExternalNode, jetstream.Consumer
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := consumer.Next()
-	if err != nil {
-		t.Fatal(err)
-	}
-	reply := strings.Replace(m.Reply(), "."+stream.DurableName+".", ".forgetful.", 1)
 	_, err = node.Conn.Subscribe(reply, func(ack *nats.Msg) { _ = ack.Respond(nil) })
 	if err = errors.Join(err, node.Conn.Flush()); err != nil {
 		t.Fatal(err)

@@ -82,11 +82,6 @@ func (l *Log) writeRecord(rec *redoRecord, acksValidUntil time.Time) error {
 	if err != nil {
 		return err
 	}
-	if !l.recordStream.IsKnownToExist() {
-		if err := l.cfg.Bridge.Streams.Retry(l.recordStream.EnsureExists); err != nil {
-			return err
-		}
-	}
 	deadline := time.Now().Add(l.cfg.Bridge.Streams.PublishTimeout())
 	for l.cfg.Broker.IsShared() && len(rec.Acks) > 0 && acksValidUntil.Before(deadline) {
 		if err := l.publishRecord(rec, chunks, size, acksValidUntil); !errors.Is(err, stream.ErrTimeout) {
@@ -299,7 +294,7 @@ func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, r
 	if err != nil {
 		return nil, nil, err
 	}
-	info, err := recordStream.Info(ctx, jetstream.WithSubjectFilter(recordSubjectPrefix+">"))
+	info, err := stream.FromLeader(recordStream.Info(ctx, jetstream.WithSubjectFilter(recordSubjectPrefix+">")))
 	if err != nil {
 		return nil, nil, err
 	}

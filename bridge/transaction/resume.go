@@ -51,7 +51,7 @@ func (l *Log) newRecoveryScan(ctx context.Context) (s *recoveryScan, err error) 
 // resume applies a record that may have been partly applied before.
 func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 	l := s.log
-	ackErr := l.removeAckedMessages(ctx, s.inputStreams, rec)
+	ackErr := l.removeAckedMessages(ctx, s.inputStreams, rec.Acks, rec.createdAt)
 	if ackErr != nil {
 		l.setRecoveryDelay(recoveryCatchUpDelay)
 	}
@@ -148,7 +148,7 @@ func (s *recoveryScan) findTarget(ctx context.Context, name string) (*targetStre
 	st, err := s.log.cfg.Broker.JS.Stream(ctx, name)
 	var info *jetstream.StreamInfo
 	if err == nil {
-		info, err = st.Info(ctx, jetstream.WithSubjectFilter(stream.DedupMarkerWildcard))
+		info, err = stream.FromLeader(st.Info(ctx, jetstream.WithSubjectFilter(stream.DedupMarkerWildcard)))
 	}
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):

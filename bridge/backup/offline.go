@@ -41,7 +41,7 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	damagedFiles, err := broker.CopyStore(ctx, dir, d.Path, maxEntryBytes)
+	damagedFiles, err := broker.CopyStore(ctx, dir, d.Path, maxEntryBytes, d.AllowDamage)
 	if err != nil {
 		return err
 	}

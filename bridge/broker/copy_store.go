@@ -27,8 +27,9 @@ import (
 const replayInterval, maxReplayPause = 50 * time.Millisecond, time.Minute
 
 // CopyStore copies the store directory dir to the empty directory target, for use by a single node. It fails if a node
-// is running in dir. The damage is that which it has found in the data of a cluster node, with paths in target.
-func CopyStore(ctx context.Context, target, dir string, maxPayload int) (damage []nodestore.Damage, _ error) {
+// is running in dir. The damage is that which it has found in the data of a cluster node, with paths in target. Unless
+// allowDamage is true, a damaged copy is incomplete.
+func CopyStore(ctx context.Context, target, dir string, maxPayload int, allowDamage bool) (damage []nodestore.Damage, _ error) {
 	state, _, err := dataformat.ReadDirectory(dir)
 	if err != nil {
 		return nil, err
@@ -44,14 +45,14 @@ func CopyStore(ctx context.Context, target, dir string, maxPayload int) (damage 
 	if err = errors.Join(err, dataformat.SaveDirectory(target, state), lock.release()); err != nil || !isCluster {
 		return nil, err
 	}
-	if damage, err = runAlone(ctx, target, maxPayload); err != nil {
+	if damage, err = runAlone(ctx, target, maxPayload, allowDamage); err != nil {
 		return nil, err
 	}
 	return damage, nodestore.MakeSingleNode(target)
 }
 
 // runAlone runs the cluster node in dir until it has applied its Raft logs. Only this process can log in to its ports.
-func runAlone(ctx context.Context, dir string, maxPayload int) (damage []nodestore.Damage, _ error) {
+func runAlone(ctx context.Context, dir string, maxPayload int, allowDamage bool) (damage []nodestore.Damage, _ error) {
 	token := rand.Text()
 	// Raft waits for a route, so the node gets one to a server without JetStream.
 	neighbor, err := server.NewServer(&server.Options{
@@ -73,8 +74,11 @@ func runAlone(ctx context.Context, dir string, maxPayload int) (damage []nodesto
 	if err != nil {
 		return nil, err
 	}
-	unapplied, err := applyRaftLogs(ctx, b.srv)
 	damage = b.DamagedFiles
+	var unapplied []string
+	if len(damage) == 0 || allowDamage { // A damaged log can be stuck, which takes a minute to notice.
+		unapplied, err = applyRaftLogs(ctx, b.srv)
+	}
 	for _, group := range unapplied {
 		damage = append(damage, nodestore.UnappliedLog(b.storeDir, group))
 	}

@@ -327,6 +327,13 @@ func TestCrashDuringCatchUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		backup := []string{"backup", filepath.Join(t.TempDir(), "backup.zip"), "--data-dir", victim.StoreDir()}
+		if out, err := victim.Command(backup...); err == nil || !strings.Contains(out, "of queue orders is damaged (it lacks messages") {
+			t.Errorf("backup of the incomplete replica: got %v, %s", err, out)
+		}
+		if out, err := victim.Command(append(backup, "--cluster-allow-damaged-data")...); err != nil {
+			t.Errorf("backup of the rest: got %v, %s", err, out)
+		}
 		time.Sleep(4 * time.Second) // The machine boots.
 		restartNodes(t, victim)
 	}

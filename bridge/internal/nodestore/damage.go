@@ -231,6 +231,7 @@ const (
 	reasonIncomplete = "incomplete record"
 	reasonJournal    = "its intact parts were replayed; delete it to end this report"
 	reasonUnloaded   = "NATS cannot load its files"
+	reasonBehind     = "it lacks messages that the node had yet to copy from the others"
 	reasonChanged    = "a file was changed or removed after the node stopped"
 )
 

@@ -35,7 +35,7 @@ const catchUpFile = "natstomp-catch-up"
 //
 // A power cut can lose the tombstone that holds the last sequence of an emptied stream, which then finds no leader (see
 // TestEmptiedStreamFindsNoLeader in test/natsserver). prepareReplica writes it again. With cluster.allow_damaged_data,
-// it does so whatever the reason for the missing end.
+// it does so whatever the reason for the missing end, and reports the damage.
 func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
 	snap, isReplicated := c.snapshotByStreamDir[storeDir]
 	outdatedPaths := []string{expiryTimesPath(storeDir)}
@@ -61,6 +61,9 @@ func (c *checker) prepareReplica(storeDir string, index streamState, scan blockS
 		modificationTime(blockPath(storeDir, newestNumber)).Sub(snap.savedAt) > catchUpStartDuration
 	if !wasEndConsumed && !c.cluster.AllowDamagedData {
 		return fsync.WriteFile(catchUpPath, []byte(snapshotSeq))
+	}
+	if !wasEndConsumed {
+		c.report(blockPath(storeDir, newestNumber), reasonBehind)
 	}
 	tombstone := encodeTombstone(snap.lastSeq, snap.savedAt, newBlockChecksum(storeDir, newestNumber+1))
 	return fsync.WriteFile(blockPath(storeDir, newestNumber+1), tombstone)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"net/url"
 	"slices"
 	"sync"
@@ -35,16 +36,12 @@ type identity struct {
 	wg      sync.WaitGroup
 }
 
-// loadIdentity reads the cluster's ID and the members' addresses from the data directory. The directory may be a copy,
-// which must not dial the original's nodes. loadIdentity therefore forgets the addresses if cluster.routes has changed,
-// and fails if it still lists the original. ownRoute is the result of findOwnRoute.
-func (b *Broker) loadIdentity(opts *server.Options, ownRoute string) error {
+// loadIdentity takes over the saved identity, and reads the members' addresses. The data directory may be a copy, which
+// must not dial the original's nodes. loadIdentity therefore forgets the addresses if cluster.routes has changed, and
+// fails if it still lists the original. ownRoute and ownIP are the results of findOwnRoute.
+func (b *Broker) loadIdentity(opts *server.Options, saved nodestore.Identity, ownRoute string, ownIP netip.Addr) error {
 	c := b.cluster
 	addresses, err := nodestore.MemberAddresses(b.storeDir)
-	if err != nil {
-		return err
-	}
-	saved, err := nodestore.ReadIdentity(b.storeDir)
 	if err != nil {
 		return err
 	}
@@ -56,13 +53,15 @@ func (b *Broker) loadIdentity(opts *server.Options, ownRoute string) error {
 	if len(c.cfg.Routes) < config.MinClusterSize {
 		ownRoute = "" // It may be a name for all nodes, which need not lead to this one at the next start.
 	}
-	if routes := slices.Sorted(slices.Values(c.cfg.Routes)); !slices.Equal(routes, saved.Routes) || ownRoute != saved.OwnRoute {
+	routes := slices.Sorted(slices.Values(c.cfg.Routes))
+	if !slices.Equal(routes, saved.Routes) || ownRoute != saved.OwnRoute || ownIP != saved.OwnIP {
 		if len(addresses) > 0 && haveRoutesChanged(routes, saved.Routes, addresses) {
 			clear(addresses)
 			err = nodestore.SaveMemberAddresses(b.storeDir, addresses)
 		}
 		saved.Routes = routes
 		saved.OwnRoute = ownRoute
+		saved.OwnIP = ownIP
 		if err == nil {
 			err = nodestore.SaveIdentity(b.storeDir, saved)
 		}

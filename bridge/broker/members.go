@@ -96,8 +96,12 @@ func (b *Broker) updateMembers(reachableNames []string) {
 // prepareMembership tells the server where the other nodes are, and whether this node may found a cluster.
 func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) error {
 	c := b.cluster
-	ownRoute := findOwnRoute(ctx, c.cfg)
-	if err := b.loadIdentity(opts, ownRoute); err != nil {
+	saved, err := nodestore.ReadIdentity(b.storeDir)
+	if err != nil {
+		return err
+	}
+	ownRoute, ownIP := findOwnRoute(ctx, c.cfg, saved)
+	if err := b.loadIdentity(opts, saved, ownRoute, ownIP); err != nil {
 		return err
 	}
 	for _, address := range *c.savedAddresses.Load() {
@@ -125,11 +129,12 @@ func preventFounding(opts *server.Options) {
 	opts.Gateway.Gateways = []*server.RemoteGatewayOpts{{URLs: slices.Repeat([]*url.URL{{}}, unreachableSize)}}
 }
 
-// findOwnRoute returns the address in cfg.Routes that leads to this node, or "".
-func findOwnRoute(ctx context.Context, cfg config.Cluster) string {
+// findOwnRoute returns the address in cfg.Routes that leads to this node, or "". It also returns the IP address, if it
+// has had to look one up. While DNS is unavailable, the result of the previous start stands in.
+func findOwnRoute(ctx context.Context, cfg config.Cluster, saved nodestore.Identity) (string, netip.Addr) {
 	for _, route := range cfg.Routes {
 		if strings.EqualFold(route, cfg.Advertise) || strings.EqualFold(route, cfg.Listen) {
-			return route
+			return route, netip.Addr{}
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -139,12 +144,17 @@ func findOwnRoute(ctx context.Context, cfg config.Cluster) string {
 	for _, route := range cfg.Routes {
 		if host, port, _ := net.SplitHostPort(route); port == listenPort {
 			ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // Another node's name may not exist yet.
-			if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return slices.Contains(ownIPs, ip) || isAnyHost(listenHost) && isLocal(ip) }) {
-				return route
+			if len(ips) == 0 && route == saved.OwnRoute {
+				ips = append(ips, saved.OwnIP)
+			}
+			for _, ip := range ips {
+				if slices.Contains(ownIPs, ip) || isAnyHost(listenHost) && isLocal(ip) {
+					return route, ip
+				}
 			}
 		}
 	}
-	return ""
+	return "", netip.Addr{}
 }
 
 // isAnyHost reports whether a listener on host accepts connections to all addresses of the machine.

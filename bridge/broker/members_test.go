@@ -1,11 +1,13 @@
 package broker
 
 import (
+	"net/netip"
 	"net/url"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
@@ -23,8 +25,24 @@ func TestFindOwnRoute(t *testing.T) {
 		{"0.0.0.0:7000", "", ""},
 		{"0.0.0.0:6224", "198.51.100.3:6222", ""},
 	} {
-		if got := findOwnRoute(t.Context(), config.Cluster{Listen: tt.listen, Advertise: tt.advertise, Routes: routes}); got != tt.want {
+		cfg := config.Cluster{Listen: tt.listen, Advertise: tt.advertise, Routes: routes}
+		if got, _ := findOwnRoute(t.Context(), cfg, nodestore.Identity{}); got != tt.want {
 			t.Errorf("listen %s, advertise %s: got %q, want %q", tt.listen, tt.advertise, got, tt.want)
+		}
+	}
+}
+
+// TestFindOwnRouteWithoutDNS checks that a member still recognizes its name, and that a copy on another machine does
+// not.
+func TestFindOwnRouteWithoutDNS(t *testing.T) {
+	t.Parallel()
+	const route = "no..name:6222" // The resolver refuses it without a query.
+	cfg := config.Cluster{Listen: "0.0.0.0:6222", Routes: []string{"localhost:6222"}}
+	_, ownIP := findOwnRoute(t.Context(), cfg, nodestore.Identity{})
+	cfg.Routes = []string{route}
+	for savedIP, want := range map[netip.Addr]string{ownIP: route, netip.MustParseAddr("198.51.100.1"): "", {}: ""} {
+		if got, _ := findOwnRoute(t.Context(), cfg, nodestore.Identity{OwnRoute: route, OwnIP: savedIP}); got != want {
+			t.Errorf("saved address %v: got %q, want %q", savedIP, got, want)
 		}
 	}
 }

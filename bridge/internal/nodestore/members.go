@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 
@@ -53,6 +54,8 @@ type Identity struct {
 	Routes []string `json:"routes"`
 	// OwnRoute is the one of Routes that has led to the node itself, if they could found a cluster.
 	OwnRoute string `json:"own_route,omitempty"`
+	// OwnIP is the node's address to which a name in OwnRoute has resolved.
+	OwnIP netip.Addr `json:"own_ip,omitzero"`
 }
 
 // ReadIdentity returns what SaveIdentity has saved in the data directory dir, or the zero value if there is no file.
@@ -70,7 +73,7 @@ func ReadIdentity(dir string) (identity Identity, _ error) {
 
 // SaveIdentity replaces the saved Identity.
 func SaveIdentity(dir string, identity Identity) error {
-	data, _ := json.Marshal(identity) // Strings can always be encoded.
+	data, _ := json.Marshal(identity) // The type can always be encoded.
 	return fsync.WriteFile(filepath.Join(dir, identityFile), data)
 }
 

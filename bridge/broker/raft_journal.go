@@ -84,10 +84,13 @@ func (b *Broker) reduceQueueSyncs(queues map[string]natsfields.Store) {
 	for name, store := range queues {
 		// No start reads that file: see nodestore.DiscardConsumerStates.
 		natsfields.StopSavingPosition(b.srv, name, nodestore.QueueConsumerName)
-		if store.BlockCount() > 1 {
-			store.SetSyncInterval(clusterSyncInterval)
-		} else {
-			store.SetSyncInterval(smallQueueSyncInterval)
-		}
+		store.SetSyncInterval(queueSyncInterval(store.BlockCount()))
 	}
+}
+
+func queueSyncInterval(blockCount int) time.Duration {
+	if blockCount > 1 {
+		return clusterSyncInterval
+	}
+	return smallQueueSyncInterval
 }

@@ -104,6 +104,8 @@ func (n *Node) runPause(ctx context.Context, p *pause) {
 	// The consumers of a restored stream appear later than its messages, which would look unneeded until then.
 	resumeTrimming := n.cfg.Bridge.StoredTopics.PauseTrimming()
 	defer resumeTrimming()
+	endRestore := n.cfg.Broker.BeginRestore()
+	defer endRestore()
 	_, err := n.cfg.CloseClients(ctx)
 	n.mu.Lock()
 	p.hasNoClients = err == nil

@@ -86,6 +86,7 @@ type Broker struct {
 	serverVersion   string
 	stopStoreScans  func() // set together with srv
 	serverLog       *serverLogAdapter
+	restoreCount    atomic.Int32         // see BeginRestore
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
 	simulatedAddr   net.Addr             // replaces that port in tests; see package network
 	expiriesAtStart map[string]time.Time // see embeddedExpiries

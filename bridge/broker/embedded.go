@@ -130,7 +130,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
-	logger := &serverLogAdapter{log: o.Logger}
+	logger := &serverLogAdapter{log: o.Logger, isRestoring: b.isRestoringStreams}
 	b.serverLog = logger
 	b.stopStoreScans = b.startStoreScans(o.MemoryLimit)
 	if err := checkPortLogins(opts, o); err != nil {
@@ -265,6 +265,7 @@ type serverLogAdapter struct {
 	fatalMessage atomic.Pointer[string]
 	diskFailure  atomic.Pointer[error]         // the first error after which the server has given up a store
 	syncFailure  atomic.Pointer[fsync.Failure] // records when one of the server's own syncs fails; may be nil
+	isRestoring  func() bool                   // Broker.isRestoringStreams
 
 	loadedStreamCount atomic.Int64
 	hasNewWriteError  atomic.Bool // set when isWriteError is true, and cleared by Broker.findDiskFailure
@@ -295,6 +296,7 @@ var harmlessWarning = regexp.MustCompile(
 
 // Warnf logs a warning of the embedded server. Harmless warnings are logged at debug level.
 func (l *serverLogAdapter) Warnf(format string, v ...any) {
+	l.stopSweepDuringRestore(format)
 	level := slog.LevelWarn
 	if harmlessWarning.MatchString(fmt.Sprintf(format, v...)) {
 		level = slog.LevelDebug

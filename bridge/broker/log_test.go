@@ -4,9 +4,11 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/natstomp/natstomp/bridge/dataformat"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
@@ -33,6 +35,33 @@ func TestServerSyncErrorFailsSyncer(t *testing.T) {
 			t.Errorf("Stop: got %v, want %v", err, fsync.ErrSyncFailed)
 		}
 	}
+}
+
+func TestSweepStopsOnlyDuringRestore(t *testing.T) {
+	t.Parallel()
+	b := &Broker{}
+	log := &serverLogAdapter{log: slog.New(slog.DiscardHandler), isRestoring: b.isRestoringStreams}
+	check := func(state, format string, want bool) {
+		t.Helper()
+		var sweep sync.WaitGroup
+		hasContinued := false
+		sweep.Go(func() {
+			log.Warnf(format, "S")
+			hasContinued = true
+		})
+		sweep.Wait()
+		if hasContinued != want {
+			t.Errorf("%s, after %q: the server has continued: %t, want %t", state, format, hasContinued, want)
+		}
+	}
+	const orphan = "Detected orphaned durable consumer '%s', will cleanup"
+	end := b.BeginRestore()
+	check("restore", orphan, false)
+	check("restore", "Catchup for stream '%s' stalled", true)
+	end()
+	check("no restore", orphan, true)
+	b.dataFormat.Store(&dataformat.State{IsMigrating: true})
+	check("migration", orphan, false)
 }
 
 func TestIsDiskFailure(t *testing.T) {

@@ -130,6 +130,6 @@ func TestCrashOfAllServersWhileHeld(t *testing.T) {
 	}
 	_, js := connectNative(t, testserver.NATSURLs(servers))
 	for queue, want := range map[string]uint64{"acked": 1, "committed": 0, "results": 2} {
-		poll.Until(t, func() error { return checkMessageCount(t, js, queue, want) })
+		poll.Equal(t, queue, func() (any, any) { return rig.QueueLength(t, js, queue), want }) // A marker stays for a minute.
 	}
 }

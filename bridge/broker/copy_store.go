@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -74,15 +75,32 @@ func runAlone(ctx context.Context, dir string, maxPayload int, allowDamage bool)
 	if err != nil {
 		return nil, err
 	}
-	damage = b.DamagedFiles
-	var unapplied []string
-	if len(damage) == 0 || allowDamage { // A damaged log can be stuck, which takes a minute to notice.
-		unapplied, err = applyRaftLogs(ctx, b.srv)
+	certain := slices.IndexFunc(b.DamagedFiles, func(d nodestore.Damage) bool { return d.UnlessConsumed == 0 })
+	if certain >= 0 && !allowDamage { // A damaged log can be stuck, which takes a minute to notice.
+		return b.DamagedFiles[certain:], b.Stop(maxReplayPause, DeliveryWatermarks{})
+	}
+	unapplied, err := applyRaftLogs(ctx, b.srv)
+	for _, d := range b.DamagedFiles {
+		if d.UnlessConsumed == 0 || !b.wasEndConsumed(ctx, d) {
+			damage = append(damage, d)
+		}
 	}
 	for _, group := range unapplied {
 		damage = append(damage, nodestore.UnappliedLog(b.storeDir, group))
 	}
 	return damage, errors.Join(err, b.Stop(maxReplayPause, DeliveryWatermarks{}))
+}
+
+// wasEndConsumed reports whether the consumer of a queue has passed the messages that d may lack. Other streams have no
+// such consumer, and natstomp deletes their ends all the time.
+func (b *Broker) wasEndConsumed(ctx context.Context, d nodestore.Damage) bool {
+	if d.Queue == "" {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, ListTimeout)
+	defer cancel()
+	c, err := b.JS.Consumer(ctx, d.Stream, nodestore.QueueConsumerName)
+	return err == nil && c.CachedInfo().Delivered.Stream >= d.UnlessConsumed
 }
 
 // applyRaftLogs makes a lone server apply all entries of its Raft logs. It returns the groups that are stuck.

@@ -263,12 +263,19 @@ func (p *powerCutTest) checkReplicas(logsBefore []raftLogs) {
 	p.checkMajority("nodes", copyCounts)
 }
 
-// checkBackups examines a backup of each node's data directory.
+// checkBackups examines a backup of each node's data directory. A prelude can leave one node catching up.
 func (p *powerCutTest) checkBackups() {
 	copyCounts := map[string]int{} // by message ID
+	hasRefused := false
 	for node, server := range p.nodes {
 		path := filepath.Join(p.t.TempDir(), "backup.zip")
-		if out, err := server.Command("backup", path, "--data-dir", p.dataDir(node)); err != nil {
+		out, err := server.Command("backup", path, "--data-dir", p.dataDir(node))
+		if !hasRefused && strings.Contains(out, "had yet to copy") {
+			hasRefused = true
+			p.logf("%s was catching up", p.nodeName(node))
+			out, err = server.Command("backup", path, "--data-dir", p.dataDir(node), "--cluster-allow-damaged-data")
+		}
+		if err != nil {
 			p.t.Fatalf("the backup of %s has failed: %v, %s", p.nodeName(node), err, out)
 		}
 		file, err := zip.OpenReader(path)

@@ -32,6 +32,8 @@ type Damage struct {
 	Stream, Queue string
 	// HasSubscription is true if Path is a directory that holds a durable subscription of a single node.
 	HasSubscription bool
+	// UnlessConsumed is the last sequence of a missing end that may simply have been consumed. It is otherwise 0.
+	UnlessConsumed uint64
 }
 
 // IsUnloaded reports whether Path is a directory that the NATS server has ignored.

@@ -56,14 +56,17 @@ func (c *checker) prepareReplica(storeDir string, index streamState, scan blockS
 	// A catch-up that starts again also replaces the blocks long after the snapshot, but its messages are still needed.
 	catchUpPath, snapshotSeq := filepath.Join(storeDir, catchUpFile), strconv.FormatUint(snap.lastSeq, 10)
 	catchUpSeq, _ := os.ReadFile(catchUpPath) // The file is usually missing.
-	wasEndConsumed := string(catchUpSeq) != snapshotSeq &&
-		newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1) &&
+	wasEndDeleted := newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1)
+	wasEndConsumed := wasEndDeleted && string(catchUpSeq) != snapshotSeq &&
 		modificationTime(blockPath(storeDir, newestNumber)).Sub(snap.savedAt) > catchUpStartDuration
 	if !wasEndConsumed && !c.cluster.AllowDamagedData {
 		return fsync.WriteFile(catchUpPath, []byte(snapshotSeq))
 	}
 	if !wasEndConsumed {
 		c.report(blockPath(storeDir, newestNumber), reasonBehind)
+		if wasEndDeleted {
+			c.damage[len(c.damage)-1].UnlessConsumed = snap.lastSeq
+		}
 	}
 	tombstone := encodeTombstone(snap.lastSeq, snap.savedAt, newBlockChecksum(storeDir, newestNumber+1))
 	return fsync.WriteFile(blockPath(storeDir, newestNumber+1), tombstone)

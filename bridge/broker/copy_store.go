@@ -91,10 +91,10 @@ func runAlone(ctx context.Context, dir string, maxPayload int, allowDamage bool)
 	return damage, errors.Join(err, b.Stop(maxReplayPause, DeliveryWatermarks{}))
 }
 
-// wasEndConsumed reports whether the consumer of a queue has passed the messages that d may lack. Other streams have no
-// such consumer, and natstomp deletes their ends all the time.
+// wasEndConsumed reports whether the consumer of a queue has passed the messages that d may lack. No other stream can
+// show that, so only those pass that are emptied all the time and are in no backup.
 func (b *Broker) wasEndConsumed(ctx context.Context, d nodestore.Damage) bool {
-	if d.Queue == "" {
+	if slices.Contains([]string{healthStreamName, "KV_" + LockBucket, "KV_" + LeaseBucket}, d.Stream) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, ListTimeout)

@@ -20,3 +20,6 @@ func BarrierConn(b *Broker) *nats.Conn { return b.cluster.barrierConn }
 
 // MayUseJournal reports whether the format of a cluster node's data allows a journal.
 func MayUseJournal(b *Broker) bool { return b.raftJournal.isAllowed.Load() }
+
+// WasEndConsumed exports wasEndConsumed.
+var WasEndConsumed = (*Broker).wasEndConsumed

@@ -286,11 +286,15 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 
 // DropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages that
 // are not dead-lettered, and messages whose DedupID occurred earlier in the batch. It returns an error if a message has
-// an invalid delay.
+// an invalid delay. It keeps all messages to topics, whose live subscribers must receive them.
 func (b *Bridge) DropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToStore []Send, err error) {
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
 	for _, s := range sends {
+		if s.Route.Pattern == router.Events {
+			sendsToStore = append(sendsToStore, s)
+			continue
+		}
 		if err := b.checkDelay(&s); err != nil {
 			return nil, err
 		}

@@ -34,6 +34,9 @@ type Transaction struct {
 	// HasAcks is true if the client's transaction has ACKs or NACKs, including those that the caller applies after the
 	// commit. It need not be set if Acks is not empty.
 	HasAcks bool
+	// MustUseRecord asks for a redo record even if a batch would do. Only then does an error tell whether the
+	// transaction may have taken effect.
+	MustUseRecord bool
 
 	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
 	isMove bool
@@ -44,9 +47,9 @@ type Transaction struct {
 	onStored func()
 }
 
-// needsRecord reports whether tx has more than SENDs to one stream. All stored topics count as one stream.
-func (tx *Transaction) needsRecord() bool {
-	return len(tx.DedupIDs) > 0 || tx.HasAcks || len(tx.Acks) > 0 ||
+// NeedsRecord reports whether tx has more than SENDs to one stream. All stored topics count as one stream.
+func (tx *Transaction) NeedsRecord() bool {
+	return tx.MustUseRecord || len(tx.DedupIDs) > 0 || tx.HasAcks || len(tx.Acks) > 0 ||
 		slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool {
 			first := tx.Sends[0].Route
 			if s.Route.Pattern == router.Events || first.Pattern == router.Events {
@@ -56,9 +59,12 @@ func (tx *Transaction) needsRecord() bool {
 		})
 }
 
+// HasMessageIDs reports whether a message of tx has a deduplication ID of its own.
+func (tx *Transaction) HasMessageIDs() bool { return slices.ContainsFunc(tx.Sends, hasDedupID) }
+
 // Check returns ErrBoundDestination if Commit cannot store tx. It does not look at Acks if HasAcks is set.
 func (tx *Transaction) Check() error {
-	if slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool { return s.Route.Binding != nil }) && tx.needsRecord() {
+	if slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool { return s.Route.Binding != nil }) && tx.NeedsRecord() {
 		return ErrBoundDestination
 	}
 	return nil
@@ -83,7 +89,7 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 	// Live subscribers would receive the messages of an atomic batch even if JetStream rejected it.
 	isForTopics := len(tx.Sends) > 0 && tx.Sends[0].Route.Pattern == router.Events
 	switch {
-	case tx.needsRecord() || isForTopics && (len(tx.Sends) > 1 || tx.Sends[0].BeforePublish != nil):
+	case tx.NeedsRecord() || isForTopics && (len(tx.Sends) > 1 || tx.Sends[0].BeforePublish != nil):
 		tx.isCommit = true
 		done(l.commitWithoutSecondSync(tx))
 	case isForTopics:
@@ -112,7 +118,7 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 // The parts reach the disk no later than the caller's next record. A power cut therefore cannot lose them and keep the
 // parts of the next transaction, which would change the order.
 func (l *Log) commitWithoutSecondSync(tx Transaction) error {
-	if !l.cfg.Broker.SyncsBeforePubAck() || slices.ContainsFunc(tx.Sends, hasDedupID) {
+	if !l.cfg.Broker.SyncsBeforePubAck() || tx.HasMessageIDs() {
 		return l.commitWithRecord(tx)
 	}
 	result := make(chan error, 2)

@@ -105,22 +105,18 @@ func splitIntoParts(sends []bridge.Send) []*part {
 
 // newRecord returns the redo record for tx, without an ID. It leaves out the messages that need not be stored, and
 // validates the messages to topics.
-func (l *Log) newRecord(tx Transaction) (*redoRecord, error) {
-	rec := &redoRecord{createdAt: time.Now(), Transaction: tx}
-	rec.Sends = make([]bridge.Send, 0, len(tx.Sends))
-	for _, p := range splitIntoParts(tx.Sends) {
-		var err error
-		if p.streamName != "" {
-			p.sends, err = l.cfg.Bridge.DropExpiredAndDuplicates(p.sends, rec.createdAt)
-		}
-		for i := 0; p.streamName == "" && i < len(p.sends) && err == nil; i++ {
-			err = l.cfg.Bridge.CheckSize(rec.topicSend(p, i))
-		}
-		if err != nil {
-			return nil, err
-		}
-		if len(p.sends) > 0 {
-			rec.parts, rec.Sends = append(rec.parts, p), append(rec.Sends, p.sends...)
+func (l *Log) newRecord(tx Transaction) (rec *redoRecord, err error) {
+	rec = &redoRecord{createdAt: time.Now(), Transaction: tx}
+	// The record keeps the order of the messages, so that it holds only one body for the copies of a message.
+	if rec.Sends, err = l.cfg.Bridge.DropExpiredAndDuplicates(tx.Sends, rec.createdAt); err != nil {
+		return nil, err
+	}
+	rec.parts = splitIntoParts(rec.Sends)
+	for _, p := range rec.parts {
+		for i := 0; p.streamName == "" && i < len(p.sends); i++ {
+			if err := l.cfg.Bridge.CheckSize(rec.topicSend(p, i)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return rec, nil

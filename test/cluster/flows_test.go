@@ -190,6 +190,9 @@ func permanentFlows() []*flow {
 		// The padding makes the stream of redo records span several files.
 		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
 			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),
+		// In a rush, these SENDs share transactions.
+		newFlow(flow{name: "composite", destinations: []string{"/queue/original,/queue/copy"}, canRush: true, interval: slowInterval},
+			newQueue("original", 1), newQueue("copy", 0)),
 		retryFlow(),
 		gatewayFlow(),
 	), inHost(defaultHost, twinFlows()...), inHost(shop, twinFlows()...))
@@ -241,6 +244,9 @@ func (f *flow) String() string { return f.host.Channel(f.name) }
 
 // String returns the name of o with its host, as an operator writes it.
 func (o *output) String() string { return o.host.Channel(o.name) }
+
+// isAtomic reports whether all outputs get a message or none does.
+func (f *flow) isAtomic() bool { return f.isTransaction || strings.Contains(f.destinations[0], ",") }
 
 func (f *flow) partCount() int {
 	if f.isTransaction {

@@ -298,7 +298,7 @@ func (h *history) checkComplete(isIncluded func(*output) bool) error {
 				deliveries = m.deliveries // They show whether the message has reached the forwarder.
 			}
 			found.add("receipted messages lost or stuck", o, id, m, deliveries)
-		case len(m.deliveries) > 0 && m.flow.isTransaction:
+		case len(m.deliveries) > 0 && m.flow.isAtomic():
 			found.add("transactions half applied", o, id, m, deliveries)
 		case len(m.deliveries) == m.unsyncedCount:
 		case len(deliveries) > 0 || m.flow.forwarder != nil:

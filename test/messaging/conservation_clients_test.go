@@ -2,6 +2,7 @@ package messaging_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,23 +56,40 @@ func (s *scenario) connect(host string, headers ...string) *peer {
 
 // request sends a frame, and reports whether it got a RECEIPT. After a refusal, it closes the connection.
 func (s *scenario) request(p *peer, f stompclient.Frame, subject string) bool {
+	_ = p.Write(s.encodeRequest(p, f, subject)) // The server may refuse a large frame before it is complete.
+	isReceipt := s.checkReply(s.awaitReply(p, subject), f.Command, subject)
+	if !isReceipt {
+		s.drop(p)
+	}
+	return isReceipt
+}
+
+func (s *scenario) encodeRequest(p *peer, f stompclient.Frame, subject string) []byte {
 	s.record(f.Command, subject, "in host", p.host, f.Headers)
 	f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "r"})
-	_ = p.Send(f) // The server may refuse a large frame before it is complete.
+	return f.Encode(p.Version())
+}
+
+// awaitReply returns the next RECEIPT or ERROR, or an empty frame if the connection has closed.
+func (s *scenario) awaitReply(p *peer, subject string) (reply stompclient.Frame) {
 	select {
-	case reply := <-p.replies:
-		if reply.Command == "RECEIPT" {
-			return true
-		}
-		i := slices.IndexFunc(refusals, func(text string) bool { return strings.Contains(reply.Get("message"), text) })
-		if i < 0 || !slices.Contains([]string{"SEND", "SUBSCRIBE", "COMMIT"}, f.Command) {
-			s.failf(subject, "got %s in response to %s", reply, f.Command)
-		}
-		s.record("refused with "+refusals[i], subject, reply.Get("message"))
+	case reply = <-p.replies:
 	case <-time.After(poll.Timeout):
-		s.failf(subject, "got no response to %s", f.Command)
+		s.failf(subject, "got no response")
 	}
-	s.drop(p)
+	return reply
+}
+
+// checkReply reports whether reply is a RECEIPT. Otherwise it must be one of the refusals.
+func (s *scenario) checkReply(reply stompclient.Frame, command, subject string) bool {
+	if reply.Command == "RECEIPT" {
+		return true
+	}
+	i := slices.IndexFunc(refusals, func(text string) bool { return strings.Contains(reply.Get("message"), text) })
+	if i < 0 || !slices.Contains([]string{"SEND", "SUBSCRIBE", "COMMIT"}, command) {
+		s.failf(subject, "got %s in response to %s", reply, command)
+	}
+	s.record("refused with "+refusals[i], subject, reply.Get("message"))
 	return false
 }
 
@@ -85,6 +103,12 @@ func (s *scenario) drop(p *peer) {
 
 // sendMessage sends a random message. The second result is false if the server has refused it.
 func (s *scenario) sendMessage(p *peer, prefix string, to address, size int, headers ...string) (*trackedMessage, bool) {
+	m, headers := s.newMessage(prefix, to, size, headers)
+	return m, s.request(p, rig.Send(prefix+to.name, m.body(), headers...), m.id)
+}
+
+// newMessage returns a random message, and adds its headers.
+func (s *scenario) newMessage(prefix string, to address, size int, headers []string) (*trackedMessage, []string) {
 	m := &trackedMessage{
 		id: fmt.Sprint("m", len(s.messages)), destination: to, size: size, sentAt: time.Now(), expiration: -1,
 		isPersistent: pick(s.rand, true, false), namesTarget: slices.Contains(headers, "x-dead-letter-routing-key"),
@@ -99,7 +123,7 @@ func (s *scenario) sendMessage(p *peer, prefix string, to address, size int, hea
 		m.expiration = pick(s.rand, 0, 500*time.Millisecond, 3*time.Second, 40*time.Second, time.Hour)
 		headers = append(headers, "expiration", fmt.Sprint(m.expiration.Milliseconds()))
 	}
-	return m, s.request(p, rig.Send(prefix+to.name, m.id+strings.Repeat(" ", size-len(m.id)), headers...), m.id)
+	return m, headers
 }
 
 // randomSizes returns the body sizes of a burst of messages.
@@ -138,6 +162,42 @@ func (s *scenario) sendToQueue() {
 			return
 		}
 		s.noteQueueSend(m)
+	}
+}
+
+// sendInARow sends messages to several queues without waiting for their RECEIPTs, so that they share transactions. The
+// ledger can follow a message in only one queue, so its second destination is a stored topic. A message without a
+// RECEIPT must not be stored.
+func (s *scenario) sendInARow() {
+	p, declared := s.connect(pick(s.rand, s.hosts...)), map[address]queueOptions{}
+	defer s.drop(p)
+	var messages []*trackedMessage
+	var data []byte
+	for range pick(s.rand, 3, 8) {
+		queue := address{p.host, pick(s.rand, s.names...)}
+		if _, ok := declared[queue]; !ok {
+			s.declare(queue)
+			maps.Copy(declared, s.declared)
+		}
+		m, headers := s.newMessage("/topic-store/", queue, pick(s.rand, 10, mediumBodyBytes), declared[queue].headers())
+		m.isUncommitted, messages = true, append(messages, m)
+		data = append(data, s.encodeRequest(p, rig.Send("/queue/"+queue.name+",/topic-store/copies", m.body(), headers...), m.id)...)
+	}
+	s.declared = declared
+	_ = p.Write(data) // The server may refuse a frame before the last is complete.
+	wasRefused := false
+	for _, m := range messages {
+		switch reply := s.awaitReply(p, m.id); {
+		case wasRefused && reply.Command == "":
+			return
+		case s.checkReply(reply, "SEND", m.id):
+			m.isUncommitted = false
+			s.record("sent in a row", m.id)
+			s.noteQueueSend(m)
+		default:
+			wasRefused = true
+			s.record("refused in a row", m.id)
+		}
 	}
 }
 

@@ -43,6 +43,8 @@ type trackedMessage struct {
 	redrivenExpiresAt time.Time
 }
 
+func (m *trackedMessage) body() string { return m.id + strings.Repeat(" ", m.size-len(m.id)) }
+
 func (m *trackedMessage) dueAt() time.Time { return m.sentAt.Add(m.delay).Truncate(time.Millisecond) }
 
 // delivery is a MESSAGE that has reached a consumer.

@@ -46,6 +46,7 @@ var conservationEvents = []string{
 	"NACK committed", "ABORT", "COMMIT refused", "closed in a transaction", "delivered after a delay",
 	"moved by an operator", "redriven", "deleted by an operator", "paused", "subscription purged",
 	"moved as a pin", "redriven to a subscription", "consumed from a stored topic", "refused by a stored topic",
+	"sent in a row", "refused in a row",
 }
 
 // TestConservation checks that the server deletes a receipted message only if someone has asked for that, and
@@ -119,7 +120,7 @@ func (s *scenario) run() {
 	steps := slices.Concat(
 		slices.Repeat([]func(){s.sendToQueue, s.work}, 5),
 		slices.Repeat([]func(){s.sendToTopic, s.joinQueue, s.leave, s.wait, s.transact, s.operate}, 3),
-		slices.Repeat([]func(){s.joinBacklog, s.createQueue, s.sendToLog}, 2),
+		slices.Repeat([]func(){s.joinBacklog, s.createQueue, s.sendToLog, s.sendInARow}, 2),
 		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog, s.passBesidePin, s.joinLog},
 	)
 	isMissing := func(event string) bool { return s.counts[event] == 0 }

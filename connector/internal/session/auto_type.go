@@ -14,9 +14,9 @@ import (
 // This file makes a name without a prefix behave like an address in Artemis, if destinations.bare_names or
 // destinations.default_pattern is "auto". access.Parser chooses between the queue and the topic.
 
-// createQueueBeforeCommit creates the queue of a SEND in a transaction. Otherwise a later SEND without a type would go
-// to the topic of that name.
-func (c *Conn) createQueueBeforeCommit(s bridge.Send) error {
+// createQueueEarly creates the queue of a SEND that waits in a transaction or in the backlog. Otherwise a later SEND
+// without a type would go to the topic of that name.
+func (c *Conn) createQueueEarly(s bridge.Send) error {
 	if !c.env.Router.UsesAutoTypes() || headers.SendScope(&s.Route) != compat.SendQueue {
 		return nil
 	}

@@ -65,6 +65,7 @@ type Conn struct {
 	decoder          *frame.Decoder
 	handshake        handshake // login data from the WebSocket's HTTP request; cleared after CONNECT
 	transactions     transactionBuffer
+	backlog          *sendBacklog // nil until the first SEND that needs it
 	routeCache       routeCache
 	ackBuf           [1]stream.Delivery // saves an allocation for an ACK of one message
 	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
@@ -193,6 +194,7 @@ func (c *Conn) serve() {
 	c.transactions.clear()
 	c.readerMu.Unlock()
 	c.heldMemory.ReleaseAll()
+	_ = c.waitForBacklog() // A SEND that has failed reports its error through its receipt slot.
 	c.teardown(receiptID, err)
 	c.subscriptionMemory.Close()
 	c.workAccount.Close()

@@ -25,6 +25,11 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	if err := checkIDLengths(f, c.encoding, c.env.Limits.ID); err != nil {
 		return err
 	}
+	if f.Command != frame.Send {
+		if err := c.waitForBacklog(); err != nil {
+			return err
+		}
+	}
 	if c.hasQueueWildcard || f.Command == frame.Subscribe {
 		c.readerMu.Lock()
 		defer c.readerMu.Unlock()

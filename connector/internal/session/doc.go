@@ -11,8 +11,8 @@
 //
 // The backend's goroutines call the Deliver methods of a subscription and the completion callbacks of SENDs and acks.
 // Those only append to the outbox and wake the writer, so a slow client never blocks the backend. Work that must not
-// hold up the reader, such as the requeue after UNSUBSCRIBE, runs in runInBackground. The reader waits for that work
-// and for the writer before the connection ends.
+// hold up the reader, such as the requeue after UNSUBSCRIBE, runs in runInBackground. SENDs to several queues have a
+// goroutine of their own (send_group.go). The reader waits for that work and for the writer before the connection ends.
 //
 // # The lock
 //
@@ -37,7 +37,8 @@
 // Start with conn.go (the Conn type and the read loop) and dispatch.go, which selects the handler of each command:
 //
 //	CONNECT, STOMP        connect.go; login.go for authentication and expiry
-//	SEND                  send.go; send_multi.go for exchanges and lists; request.go for /command and /query
+//	SEND                  send.go; send_multi.go and send_group.go for exchanges and lists; request.go for /command
+//	                      and /query
 //	SUBSCRIBE             subscribe.go for topics and queues; subscribe_stored.go for durables, replays and browsers;
 //	                      responder.go for /command and /query; reply.go for /reply and /temp-*; user.go for /user;
 //	                      queue_list.go and queue_list_prefetch.go for lists of queues and their wildcards

@@ -110,7 +110,7 @@ func (c *Conn) readNATSOperations() error {
 		if !c.waitForMemory(&f) {
 			return os.ErrDeadlineExceeded
 		}
-		if c.closing.Load() {
+		if f.Command != frame.Send && c.waitForBacklog() != nil || c.closing.Load() {
 			return errAlreadyFailed
 		}
 		err := c.handleNATSOperation(&op, &f)

@@ -35,6 +35,9 @@ func (rc routeCache) add(destination []byte, route router.Route) {
 func (c *Conn) handleSend(f *frame.Frame) error {
 	destination, _ := f.Lookup("destination")
 	if string(destination) == access.TokenRefreshDestination {
+		if err := c.waitForBacklog(); err != nil {
+			return err
+		}
 		return c.refreshToken(f)
 	}
 	if c.env.VerifyUserID && !c.isTrusted() {
@@ -112,9 +115,20 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		return c.sendInTransaction(f, s, string(tx))
 	}
 	receiptID := c.receiptIDOf(f)
+	if c.nats != nil && receiptID == receiptPubAck {
+		s.Sequence = &c.nats.pendingOperation().sequence
+	}
+	if c.backlog.isInUse() {
+		if exchange.CanFanOut(route.Pattern) {
+			return c.sendAll(f, []bridge.Send{s}, false)
+		}
+		if err := c.waitForBacklog(); err != nil {
+			return err
+		}
+	}
 	if c.env.Backend.IsStored(route) {
 		if route.Pattern == router.Events {
-			s = c.storedTopicSend(route, f)
+			s.Options = c.storedTopicOptions(s)
 		}
 		c.store(s, receiptID)
 		return nil
@@ -157,9 +171,6 @@ func (c *Conn) store(s bridge.Send, receiptID string) {
 	if mayDeferSync {
 		s.OnStored = func() { timing.end(nil) }
 	}
-	if op := c.nats.pendingOperation(); op != nil {
-		s.Sequence = &op.sequence
-	}
 	c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 		timing.end(err)
 		c.completeReceipt(slot, err)
@@ -194,21 +205,27 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 	case router.Reply, router.TempQueue, router.TempTopic:
 		return c.sendToReplyDest(route, f, done)
 	}
-	if done != nil && c.env.Backend.IsStored(route) {
-		c.env.Backend.SendQueue(c.storedTopicSend(route, f), done)
-		return nil
-	}
-	return c.sender.SendTopic(route, f.Headers, f.Body, c.senderConnID(), done)
+	return c.publishToTopic(bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}, done)
 }
 
-// storedTopicSend builds the bridge.Send for a stored topic. It applies the message's expiry, if its headers are
-// valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
-func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
-	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
-	if options, err := c.identity.sendOptions(f); err == nil {
-		s.Options = bridge.SendOptions{Owner: options.Owner, Expires: options.Expires, TTL: options.TTL}
+// publishToTopic is like publish, for a topic or a user destination. The caller sets c.needsNATSFlush.
+func (c *Conn) publishToTopic(s bridge.Send, done func(error)) error {
+	if done != nil && c.env.Backend.IsStored(s.Route) {
+		s.Options = c.storedTopicOptions(s)
+		c.env.Backend.SendQueue(s, done)
+		return nil
 	}
-	return s
+	return c.sender.SendTopic(s.Route, s.Headers, s.Body, s.Origin, done)
+}
+
+// storedTopicOptions returns the options of a SEND to a stored topic. It applies the message's expiry, if its headers
+// are valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
+func (c *Conn) storedTopicOptions(s bridge.Send) bridge.SendOptions {
+	options, err := c.identity.sendOptions(frameOf(s))
+	if err != nil {
+		return bridge.SendOptions{}
+	}
+	return bridge.SendOptions{Owner: options.Owner, Expires: options.Expires, TTL: options.TTL}
 }
 
 // senderConnID returns the connection id with which to tag sent messages, or an empty string if no tag is needed. A

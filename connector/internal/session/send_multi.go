@@ -18,6 +18,9 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
+// copyOverheadBytes is about the memory that a pendingSend needs for each destination.
+const copyOverheadBytes = 512
+
 // sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
 func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 	targets, err := c.parser().ParseTargets(destination, c.identity.userName, func(route *router.Route, part []byte) error {
@@ -130,81 +133,131 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) (err error) {
 	return nil
 }
 
-// sendAll sends one message to several destinations. The message is stored atomically in the queues and /store
-// destinations. If that fails, it is not published to the remaining destinations. A composite SEND waits for the
-// result. A SEND to an exchange waits only until its queue has reserved room, so that the client can have many SENDs in
-// flight. The RECEIPT is sent when all destinations have the message.
+// pendingSend is a SEND that has passed its checks and has a receipt slot.
+type pendingSend struct {
+	stored, live []bridge.Send // the copies for queues and /topic-store, and those for other destinations
+	sizeBytes    int           // the size of one copy
+	hasReceipt   bool
+	isComposite  bool
+	complete     func(error) // completes the receipt slot
+	// done calls complete when it has the result of storing, that of each live copy, and one call from publishCopies.
+	done func(error)
+
+	storeDone chan struct{}
+	storeErr  error // the result of storing; set before storeDone is closed
+}
+
+func (s *pendingSend) setStoreResult(err error) {
+	s.storeErr = err
+	close(s.storeDone)
+	s.done(err)
+}
+
+func (s *pendingSend) isStoreResultKnown() bool {
+	select {
+	case <-s.storeDone:
+		return true
+	default:
+		return false
+	}
+}
+
+// sendAll sends one message to any number of destinations. The message is stored atomically in the queues and /store
+// destinations. If that fails, it is not published to the remaining destinations. The RECEIPT is sent when all
+// destinations have the message. A SEND that would make the reader wait for the disk goes to the backlog.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) error {
-	var storedSends, liveSends []bridge.Send
-	for _, s := range sends {
-		if s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store {
-			s.ReserveRoom = !isComposite && s.Route.Binding == nil
-			storedSends = append(storedSends, s)
+	s := &pendingSend{sizeBytes: message.Size(f.Headers, f.Body), isComposite: isComposite, storeDone: make(chan struct{})}
+	isBehindBacklog := c.backlog.isInUse()
+	for _, m := range sends {
+		if m.Route.Pattern == router.Queues || m.Route.Pattern == router.Store {
+			m.ReserveRoom = len(sends) > 1 && !isComposite && m.Route.Binding == nil
+			s.stored = append(s.stored, m)
 			continue
 		}
-		if len(sends) > 1 {
-			if err := c.env.Backend.CheckSize(s); err != nil {
+		if len(sends) > 1 || isBehindBacklog {
+			if err := c.env.Backend.CheckSize(m); err != nil {
 				return err
 			}
 		}
-		liveSends = append(liveSends, s)
+		s.live = append(s.live, m)
+		c.needsNATSFlush = true
 	}
-	if err := c.env.Backend.CheckTopicRoom(liveSends); err != nil {
+	if err := c.env.Backend.CheckTopicRoom(s.live); err != nil {
 		return err
 	}
 	receiptID := c.receiptIDOf(f)
-	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
-	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
-	// The RECEIPT is sent after operationCount calls of done: one from storeAll, one at the end of this function, and
-	// one for each publish.
-	operationCount, storeResult := 2+len(liveSends), make(chan error, 1)
-	done := stream.CallAfterNResults(operationCount, completeSend)
-	c.storeAll(f, storedSends, func(err error) {
-		storeResult <- err
-		done(err)
-	})
-	var err error
-	// If the queue of an exchange is full, storeAll has already reported that, because the sends reserve their room.
-	hasStoreResult := len(storeResult) > 0
-	if len(liveSends) > 0 && (isComposite || hasStoreResult) {
-		if err = <-storeResult; errors.Is(err, stream.ErrDuplicate) {
-			err = nil
+	receiptSlot := c.reserveReceipt(receiptID, s.sizeBytes+len(sends)*copyOverheadBytes, nil)
+	s.hasReceipt = receiptID != ""
+	s.complete = c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
+	s.done = stream.CallAfterNResults(2+len(s.live), s.complete)
+	if isBehindBacklog || len(s.stored) > 1 || isComposite && len(s.stored) > 0 && len(s.live) > 0 {
+		clone := f.Clone()
+		s.setContent(&clone)
+		for _, m := range s.stored {
+			_ = c.createQueueEarly(m) // Storing the message tries again, and reports the error.
 		}
+		c.addToBacklog(s)
+		return nil
 	}
-	for i := 0; i < len(liveSends) && err == nil; i++ {
-		if route := liveSends[i].Route; receiptID != "" || c.env.Backend.IsStored(route) {
-			err = c.publish(route, f, done)
-		} else {
-			err = c.publish(route, f, nil)
-			done(nil)
-		}
-	}
-	if err != nil {
-		completeSend(err)
+	s.setContent(f)
+	c.storeCopies(s)
+	if c.publishCopies(s) != nil {
 		return errAlreadyFailed
 	}
-	done(nil)
 	return nil
 }
 
-// storeAll stores a message atomically in any number of queues and /store destinations, and calls done with the result.
-func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
-	switch tx := (transaction.Transaction{Sends: sends}); {
-	case len(sends) == 0:
-		done(nil)
-	case len(sends) == 1:
-		c.env.Backend.SendQueue(sends[0], done)
+// setContent gives all copies the headers and the body of f.
+func (s *pendingSend) setContent(f *frame.Frame) {
+	for _, copies := range [][]bridge.Send{s.stored, s.live} {
+		for i := range copies {
+			copies[i].Headers, copies[i].Body = f.Headers, f.Body
+		}
+	}
+}
+
+// storeCopies begins to store a message atomically in its queues and /store destinations.
+func (c *Conn) storeCopies(s *pendingSend) {
+	switch tx := (transaction.Transaction{Sends: s.stored}); {
+	case len(s.stored) == 0:
+		s.setStoreResult(nil)
+	case len(s.stored) == 1:
+		c.env.Backend.SendQueue(s.stored[0], s.setStoreResult)
 	case tx.Check() != nil:
-		done(clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
+		s.setStoreResult(clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
 			"no message was stored"))
 	default:
-		clone := f.Clone()
-		for i := range sends {
-			sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
-		}
 		c.env.Backend.Gate().Wait()
-		c.env.Backend.Commit(tx, done)
+		c.env.Backend.Commit(tx, s.setStoreResult)
 	}
+}
+
+// publishCopies follows storeCopies, and publishes the message to its other destinations. If it returns an error, it
+// has completed the receipt slot with it.
+//
+// A composite SEND waits for the result of storing. A SEND to an exchange does not: if its queue is full, the result is
+// already known, because the SEND has reserved its room.
+func (c *Conn) publishCopies(s *pendingSend) (err error) {
+	if len(s.live) > 0 && (s.isComposite || s.isStoreResultKnown()) {
+		<-s.storeDone
+		if !errors.Is(s.storeErr, stream.ErrDuplicate) {
+			err = s.storeErr
+		}
+	}
+	for i := 0; i < len(s.live) && err == nil; i++ {
+		if m := s.live[i]; s.hasReceipt || c.env.Backend.IsStored(m.Route) {
+			err = c.publishToTopic(m, s.done)
+		} else {
+			err = c.publishToTopic(m, nil)
+			s.done(nil)
+		}
+	}
+	if err != nil {
+		s.complete(err)
+		return err
+	}
+	s.done(nil)
+	return nil
 }
 
 // callExchangeHook asks an exchange of the host application for the targets of a message.

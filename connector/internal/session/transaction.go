@@ -88,6 +88,9 @@ func (c *Conn) confirmBufferedSend(f *frame.Frame, name string) error {
 
 // bufferSend validates a SEND and adds a copy of it to the named transaction.
 func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchanges []exchange.Target) error {
+	if err := c.waitForBacklog(); err != nil { // An earlier SEND may create the same queue, with other arguments.
+		return err
+	}
 	if err := c.checkUnstoredSend(s.Route, f); err != nil {
 		return err
 	}
@@ -108,7 +111,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 		return err
 	}
 	t.operations = append(t.operations, txOperation{send: &s, viaExchanges: viaExchanges, clientHeaders: c.clientHeaders})
-	return c.createQueueBeforeCommit(s)
+	return c.createQueueEarly(s)
 }
 
 // ackInTransaction adds an ACK or NACK to its transaction.
@@ -286,7 +289,7 @@ func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 			if count := len(p.unstoredSends); count > 0 && !hasRequestOrReply {
 				p.topicSendsAhead = append(p.topicSendsAhead, topicSendsAhead{len(p.stored.Sends), count})
 			}
-			op.send.Options = c.storedTopicSend(op.send.Route, frameOf(*op.send)).Options
+			op.send.Options = c.storedTopicOptions(*op.send)
 			p.stored.Sends = append(p.stored.Sends, *op.send)
 		default:
 			hasRequestOrReply = hasRequestOrReply || op.send.Route.Pattern != router.Events

@@ -121,16 +121,7 @@ func (l *Log) commitWithoutSecondSync(tx Transaction) error {
 	if !l.cfg.Broker.SyncsBeforePubAck() || tx.HasMessageIDs() {
 		return l.commitWithRecord(tx)
 	}
-	result := make(chan error, 2)
-	tx.onStored = func() { result <- nil }
-	l.mu.Lock()
-	if l.lifetimeCtx.Err() == nil {
-		l.wg.Go(func() { result <- l.commitWithRecord(tx) })
-	} else {
-		result <- stream.ErrStopped
-	}
-	l.mu.Unlock()
-	return <-result
+	return l.commitMerged(tx)
 }
 
 // commitWithRecord commits tx with a redo record. It waits until it has been applied, so that the caller's next

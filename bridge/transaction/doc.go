@@ -16,6 +16,8 @@
 //  4. A little later, add the record's ID to the finished list (finished.go). Then delete the record, and after that
 //     the markers (cleanup.go).
 //
+// On a single node, small transactions that arrive together take these steps as one (merge.go).
+//
 // If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part
 // with a marker is finished. A fast batch without a marker may have stopped halfway, so recovery searches the stream
 // for its last message. Where a marker is not enough, a progress note beside the record says how much of a part is

@@ -1,5 +1,24 @@
 package transaction
 
+import "sync"
+
+// MergeKey exports mergeKey.
+var MergeKey = (*Transaction).mergeKey
+
+// CommitAtOnce commits transactions as if they had arrived at the same moment. settle waits until all goroutines block.
+func (l *Log) CommitAtOnce(settle func(), txs ...Transaction) []error {
+	key, m, errs := txs[0].mergeKey(), newMergedCommit(Transaction{}), make([]error, len(txs))
+	l.openCommits[key] = m
+	var wg sync.WaitGroup
+	for i, tx := range txs {
+		wg.Go(func() { errs[i] = l.commitMerged(tx) })
+		settle()
+	}
+	l.runMergedCommit(m, key)
+	wg.Wait()
+	return errs
+}
+
 // CommitMove exports commitMove.
 var CommitMove = (*Log).commitMove
 

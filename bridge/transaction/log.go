@@ -75,6 +75,7 @@ type Log struct {
 	orphanRecords     map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
 	claimSets         map[string]*claimSet        // guarded by mu; by the ID of each claim
 	pendingCleanups   map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
+	openCommits       map[string]*mergedCommit    // guarded by mu; by Transaction.mergeKey
 	unsavedFinished   finishedList                // guarded by mu; see markFinished
 	// recoveryCaughtUpAt is the time from which recovery is assumed to have sent the acks of all records that it has
 	// found. It is zero before Start, and may be in the future. It is guarded by mu.
@@ -91,6 +92,7 @@ func New(cfg Config) *Log {
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
 		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(), claimSets: make(map[string]*claimSet),
+		openCommits: make(map[string]*mergedCommit),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream

@@ -3,7 +3,6 @@ package transaction
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -70,33 +69,40 @@ func (p *part) recordResult(err error) {
 	}
 }
 
+// streamKey stands for the name of a stream, which is expensive to compute.
+type streamKey struct {
+	pattern router.Pattern
+	channel string // empty if the destinations of this kind share a stream
+}
+
+func streamKeyOf(route *router.Route) streamKey {
+	if route.Pattern == router.Store || route.IsSessionQueue {
+		return streamKey{pattern: route.Pattern}
+	}
+	return streamKey{route.Pattern, route.Channel}
+}
+
 // splitIntoParts groups messages by stream. The parts are sorted by stream name, with the messages to topics last.
 // Progress notes refer to a part by its index, so this order belongs to the storage format.
 func splitIntoParts(sends []bridge.Send) []*part {
-	partsByStream := make(map[string]*part)
-	topics := &part{}
-	for len(sends) > 0 {
-		// Handle a run of messages to the same stream at once.
-		route, runLength := sends[0].Route, 1
-		for runLength < len(sends) && bridge.SameStream(route, sends[runLength].Route) {
-			runLength++
-		}
+	counts := make(map[streamKey]int)
+	for i := range sends {
+		counts[streamKeyOf(&sends[i].Route)]++
+	}
+	var parts []*part
+	topics, partsByKey := &part{}, make(map[streamKey]*part)
+	for _, s := range sends {
 		p := topics
-		if route.Pattern != router.Events {
-			name := bridge.StreamName(route)
-			if p = partsByStream[name]; p == nil {
-				p = &part{streamName: name}
-				partsByStream[name] = p
+		if key := streamKeyOf(&s.Route); key.pattern != router.Events {
+			if p = partsByKey[key]; p == nil {
+				p = &part{streamName: bridge.StreamName(s.Route), sends: make([]bridge.Send, 0, counts[key])}
+				partsByKey[key] = p
+				parts = append(parts, p)
 			}
 		}
-		if p.sends == nil {
-			p.sends = sends[:runLength:runLength]
-		} else {
-			p.sends = append(p.sends, sends[:runLength]...)
-		}
-		sends = sends[runLength:]
+		p.sends = append(p.sends, s)
 	}
-	parts := slices.SortedFunc(maps.Values(partsByStream), func(a, b *part) int { return cmp.Compare(a.streamName, b.streamName) })
+	slices.SortFunc(parts, func(a, b *part) int { return cmp.Compare(a.streamName, b.streamName) })
 	if len(topics.sends) > 0 {
 		parts = append(parts, topics)
 	}

@@ -443,12 +443,7 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 		case ack.sub.consumer == nil:
 			continue
 		}
-		deliveredAt := time.Now()
-		for n, pending := range ack.sub.consumer.pendingAcks {
-			if ack.coversMessage(n) && pending.deliveredAt.Before(deliveredAt) {
-				deliveredAt = pending.deliveredAt
-			}
-		}
+		deliveredAt := ack.oldestDeliveryAt()
 		if deliveredAt.Before(p.stored.OldestDeliveryAt) {
 			p.stored.OldestDeliveryAt = deliveredAt
 		}
@@ -458,6 +453,22 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 	}
 	c.takeDeliveries(p)
 	return nil
+}
+
+// oldestDeliveryAt returns when the oldest of the stored messages that the ack applies to was delivered, or the current
+// time if there is none. The caller holds conn.mu.
+func (a ackRequest) oldestDeliveryAt() time.Time {
+	pendingAcks := a.sub.consumer.pendingAcks
+	if pending, ok := pendingAcks[a.msgNum]; ok && !a.isCumulative() {
+		return pending.deliveredAt
+	}
+	oldest := time.Now()
+	for n, pending := range pendingAcks {
+		if a.coversMessage(n) && pending.deliveredAt.Before(oldest) {
+			oldest = pending.deliveredAt
+		}
+	}
+	return oldest
 }
 
 // takeDeliveries calls removeUnacked for each ack of p, and sets p.deliveries. The caller holds c.mu.

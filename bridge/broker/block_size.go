@@ -40,14 +40,19 @@ var forceSmallBlocks string
 
 // newBlockSizer returns a blockSizer for memory_limit, which is in bytes and may be 0.
 func newBlockSizer(memoryLimit int64) *blockSizer {
-	if runtimeLimit := debug.SetMemoryLimit(-1); memoryLimit == 0 && runtimeLimit < math.MaxInt64 { // -1 only reads it.
-		memoryLimit = runtimeLimit
-	}
-	sizer := &blockSizer{budget: cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)}
+	sizer := &blockSizer{budget: blockBudget(memoryLimit)}
 	if forceSmallBlocks != "" {
 		sizer.budget = 0
 	}
 	return sizer
+}
+
+// blockBudget returns how many bytes the newest blocks of all stores may have together. memoryLimit may be 0.
+func blockBudget(memoryLimit int64) int64 {
+	if runtimeLimit := debug.SetMemoryLimit(-1); memoryLimit == 0 && runtimeLimit < math.MaxInt64 { // -1 only reads it.
+		memoryLimit = runtimeLimit
+	}
+	return cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)
 }
 
 // blockSize returns the block size for a store that holds contentBytes. The store gets an equal share of the budget, or

@@ -97,6 +97,8 @@ type Broker struct {
 	disk            *diskMonitor                     // nil unless messages are stored in files
 	isStoreInRAM    bool                             // the store directory is on a RAM file system such as tmpfs
 	syncer          *fsync.Syncer                    // nil if natstomp does not sync the store itself
+	ackLog          *ackLog                          // nil unless syncer has a journal
+	replayedNotes   []fsync.Note                     // from the replay of the journal until replayAcks
 	streamsToRepair map[string]time.Time             // the result of nodestore.PrepareAfterCrash
 	removalsMu      sync.Mutex                       // keeps SaveRemovals from replacing a list with an older one
 	watermarksMu    sync.Mutex
@@ -148,6 +150,11 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	if err == nil && !b.IsCluster() {
 		err = b.checkLoaded(ctx, o.Cluster)
 	}
+	if err == nil {
+		b.dropIncompleteBatches(ctx)
+		b.repeatRemovals()
+		err = b.replayAcks()
+	}
 	if err != nil {
 		// A broker that failed to start has stored no data, so a shutdown error can be ignored.
 		_, _ = b.shutdown(startTimeout)
@@ -156,8 +163,6 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		}
 		return nil, err
 	}
-	b.dropIncompleteBatches(ctx)
-	b.repeatRemovals()
 	return b, nil
 }
 
@@ -437,6 +442,9 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
+		if b.ackLog != nil {
+			b.closeAckLog()
+		}
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
 		b.stopStoreScans()

@@ -161,7 +161,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.disk, err = newDiskMonitor(b.storeDir); err != nil || !useSyncer || b.isStoreInRAM {
 		return err
 	}
-	return b.startSyncer(logger)
+	return b.startSyncer(logger, o.MemoryLimit)
 }
 
 func (b *Broker) awaitReady(ctx context.Context, logger *serverLogAdapter) error {

@@ -36,8 +36,11 @@ func (b *Broker) inspectStore(e nodestore.Encryption) (err error) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
 	}
-	if err := fsync.ReplayJournal(jetStreamDir(b.storeDir), b.log); err != nil {
+	if b.replayedNotes, err = fsync.ReplayJournal(jetStreamDir(b.storeDir), b.log); err != nil {
 		return fmt.Errorf("nats.embedded.store_dir: replaying the journal: %w", err)
+	}
+	if err := nodestore.WritePositions(b.storeDir, decodePositions(b.replayedNotes)); err != nil { // The disk may be full.
+		b.log.Warn("failed to repeat the acknowledgments in the journal; their messages may be delivered again", "err", err)
 	}
 	if hasCrashed {
 		if b.streamsToRepair, err = nodestore.PrepareAfterCrash(b.storeDir); err != nil {
@@ -51,31 +54,37 @@ func (b *Broker) inspectStore(e nodestore.Encryption) (err error) {
 
 // startSyncer starts syncing the files that the embedded server writes. If durability is "fsync", it also makes
 // Broker.DataConn delay each PubAck until the message is on disk.
-func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
+func (b *Broker) startSyncer(log *serverLogAdapter, memoryLimit int64) (err error) {
 	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.DataConn.isAwaitingResponses, b.lookupStreamKind); err != nil {
 		return err
 	}
 	log.syncFailure.Store(&b.syncer.Failure)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
 		b.DataConn.holdResponseUntilSynced = b.holdPubAckUntilSynced
-		b.openJournal(fsync.JournalBytes, b.syncer.OpenJournal)
+		b.openJournal(func() error { return b.openJournalWithAckLog(memoryLimit) })
 	}
 	return nil
 }
 
-// openJournal calls open to create a journal of size bytes, unless that would take more than half of the room for new
-// messages. The node also works without a journal, so openJournal only logs an error.
-func (b *Broker) openJournal(size int64, open func() error) {
-	freeBytes, totalBytes, err := diskSpace(b.storeDir)
-	if err == nil && freeBytes-reservedDiskBytes(totalBytes) < 2*size {
-		err = errors.New("the disk is almost full")
-	}
+// openJournal calls open to create a journal, if the disk has room. The node also works without a journal, so
+// openJournal only logs an error.
+func (b *Broker) openJournal(open func() error) {
+	err := b.checkRoomForJournal(2 * fsync.JournalBytes)
 	if err == nil {
 		err = open()
 	}
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		b.log.Warn("cannot create the journal; syncing each queue separately until the next start, which is slower", "err", err)
 	}
+}
+
+// checkRoomForJournal returns an error if size bytes would take more than half of the room for new messages.
+func (b *Broker) checkRoomForJournal(size int64) error {
+	freeBytes, totalBytes, err := diskSpace(b.storeDir)
+	if err == nil && freeBytes-reservedDiskBytes(totalBytes) < 2*size {
+		return errors.New("the disk is almost full")
+	}
+	return err
 }
 
 // lookupStreamKind implements fsync.StreamLookupFunc.
@@ -138,6 +147,9 @@ func parsePubAckStreamName(data []byte) []byte {
 func (b *Broker) Sync() error {
 	if b.syncer == nil {
 		return nil
+	}
+	if b.ackLog != nil {
+		b.ackLog.notePositions()
 	}
 	return toStoreError(b.syncer.Sync())
 }

@@ -44,7 +44,7 @@ func (b *Broker) journalLogs(logs map[string]natsfields.Store) {
 		return
 	}
 	j.openOnce.Do(func() {
-		b.openJournal(2*fsync.JournalBytes, func() (err error) {
+		b.openJournal(func() (err error) {
 			b.serverLog.syncFailure.Store(&j.failure)
 			j.syncer, err = fsync.NewLogSyncer(jetStreamDir(b.storeDir), &j.failure)
 			return err

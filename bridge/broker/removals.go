@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"time"
@@ -76,12 +75,12 @@ func (b *Broker) findOwnFileStore(stream string) server.StreamStore {
 	return nil
 }
 
-// SaveAcks waits until a consumer has written the acks that it has confirmed, which it does up to 100 ms later. It has
-// an effect only on a single node.
-func (b *Broker) SaveAcks(ctx context.Context, stream, consumer string) error {
-	store, exists := natsfields.AsStore(b.findOwnFileStore(stream))
-	if !exists {
-		return nil
+// FirstSequence returns the sequence of the oldest message in a stream. It is fast enough to be called for every
+// message. The result is 0 unless a single node keeps the stream in files.
+func (b *Broker) FirstSequence(stream string) uint64 {
+	var state server.StreamState
+	if store := b.findOwnFileStore(stream); store != nil {
+		store.FastState(&state)
 	}
-	return store.SavePosition(ctx, consumer)
+	return state.FirstSeq
 }

@@ -7,7 +7,7 @@
 //
 //   - 0 to 1: longer hashes in the names of streams and consumers (long_names.go). Format 0 had no number.
 //   - 1 to 2: subjects may contain "/", "," and "?" (subject_escapes.go).
-//   - 2 to 3: a cluster node has a journal in two files. No stream changes.
+//   - 2 to 3: the journal has two files, also in a cluster, and holds new blocks and acks. No stream changes.
 //
 // The number is in a file of the data directory (directory.go), in the manifest of a backup, and in the metadata of a
 // stream on shared NATS. detect.go finds the format of data that has none.

@@ -267,13 +267,15 @@ func (m *Manager) runTrimLoop() {
 	}
 }
 
-// mayHoldAcks implements stream.Stream.MayHoldAcks. Acked messages must not take room from other messages, so the queue
-// must have no length limit, and a size limit that is far larger than they are.
-func (q *queue) mayHoldAcks(count, bodyBytes int) bool {
+// mayHoldAcks implements stream.Stream.MayHoldAcks. Acked messages must not take room from other messages, so the size
+// limit must be far larger than they are. At a length limit, JetStream drops the oldest messages, and a lengthMeter
+// settles the acks before it measures.
+func (q *queue) mayHoldAcks(count, bodyBytes int, areOldest func() bool) bool {
 	const minSizeRatio, headerBytes = 1_000, 1 << 10
 	inEffect := q.arguments.Load()
 	maxBytes := q.settings.StreamMaxBytes(inEffect.Overrides)
-	return !inEffect.hasLengthLimit() && !inEffect.hasMaxMsgs && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(bodyBytes+count*headerBytes))
+	return !inEffect.hasMaxMsgs && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(bodyBytes+count*headerBytes)) &&
+		(!inEffect.hasLengthLimit() || areOldest())
 }
 
 func (q *queue) needsTrimming() bool {

@@ -49,6 +49,7 @@ type Delivery struct {
 
 	unseenCount  uint64        // how many of the earlier deliveries did not reach a client
 	subscription *Subscription // received the message; may be nil
+	storedAt     int64         // in Unix nanoseconds
 	wasLast      bool          // see WasLast
 }
 
@@ -64,22 +65,64 @@ func (d *Delivery) IsFinal() bool {
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
 // returns an error, the message will be redelivered. The ack may be held back briefly; see heldAcks.
 func (c *Client) Ack(d Delivery) error {
-	c.LogAck(d.Reply)
-	d.countAck()
-	if d.subscription != nil && d.subscription.stream.holdAck(&d) {
+	c.recordAck(&d)
+	if d.isInQueue() && d.subscription.stream.holdAck(&d) {
 		return nil
 	}
 	return c.sendAck(d.Reply, ackPayload)
 }
 
-// AckWithConfirmation acknowledges deliveries and calls done when each ack has been confirmed by JetStream or has
-// failed. done receives the joined errors and must not block.
+// AckWithConfirmation acknowledges deliveries, and calls done when each ack has been confirmed or has failed. done
+// receives the joined errors and must not block.
+//
+// If the node has a log of acks, the acks of queues are then on disk, with all their earlier acks, and the last one may
+// be held back. Any other ack has been confirmed by JetStream.
 func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
-	for i := range deliveries {
-		c.LogAck(deliveries[i].Reply)
-		deliveries[i].countAck()
+	if !c.cfg.Broker.HasAckLog() || !slices.ContainsFunc(deliveries, func(d Delivery) bool { return d.isInQueue() }) {
+		c.ApplyAcks(deliveries, done)
+		return
 	}
-	c.sendConfirmedAcks(deliveries, nil, done)
+	done = CallAfterNResults(2, done)
+	c.ApplyAcks(deliveries, done)
+	c.cfg.Broker.NotifyWhenAcksSynced(func(error) { done(nil) }) // Consumers can empty the queues of a failed disk.
+}
+
+// ApplyAcks is like AckWithConfirmation, but does not wait for the disk. It is for acks that are in a redo record.
+func (c *Client) ApplyAcks(deliveries []Delivery, done func(error)) {
+	for i := range deliveries {
+		c.recordAck(&deliveries[i])
+	}
+	last := len(deliveries) - 1
+	if last < 0 || !c.cfg.Broker.HasAckLog() || !deliveries[last].isInQueue() || !deliveries[last].wasLast {
+		c.sendConfirmedAcks(deliveries, nil, done)
+		return
+	}
+	done = CallAfterNResults(2, done)
+	c.sendConfirmedAcks(deliveries[:last], nil, done)
+	if d := &deliveries[last]; d.subscription.stream.holdAck(d) {
+		done(nil)
+	} else {
+		c.sendConfirmedAcks(deliveries[last:], nil, done)
+	}
+}
+
+// isInQueue reports whether a Subscription has received d from a queue of the embedded server.
+func (d *Delivery) isInQueue() bool {
+	return d.subscription != nil && d.subscription.stream.MayHoldAcks != nil
+}
+
+// recordAck counts and logs an ack that is about to be sent or held.
+func (c *Client) recordAck(d *Delivery) {
+	c.LogAck(d.Reply)
+	d.countAck()
+	if !d.isInQueue() {
+		return
+	}
+	st := d.subscription.stream
+	st.heldAcks.extendRun(d)
+	if c.cfg.Broker.HasAckLog() {
+		c.cfg.Broker.NoteAck(st.Name, d.Sequence, time.Unix(0, d.storedAt))
+	}
 }
 
 // Nack rejects a delivery without waiting for the server. JetStream redelivers the message after delay, or immediately

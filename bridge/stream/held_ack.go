@@ -6,16 +6,15 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/natstomp/natstomp/bridge/message"
 )
 
 const (
 	// maxAckHold is how long the newest ack of a queue is held back.
 	maxAckHold = time.Second
-	// A cluster node lets one queue become empty per minClusterEmptyingInterval. The other queues keep their newest ack
-	// for up to maxClusterAckHold, which must stay well below broker.FastAckWait.
-	minClusterEmptyingInterval, maxClusterAckHold = 250 * time.Millisecond, 4 * time.Second
+	// A node lets one queue become empty per emptyingTurnInterval. The other queues keep their newest ack for up to
+	// maxClusterAckHold in a cluster, and maxLoggedAckHold with a log of acks. Both are a third of the ack wait.
+	emptyingTurnInterval                = 250 * time.Millisecond
+	maxClusterAckHold, maxLoggedAckHold = 4 * time.Second, 10 * time.Second
 	// maxCollectTime is how long a cluster node collects the acks of a busy queue.
 	maxCollectTime = 20 * time.Millisecond
 	// maxSettleTime and maxClusterSettleTime limit the wait for held acks. A slow disk needs seconds to replace the
@@ -28,8 +27,8 @@ const (
 	estimatedOverheadBytes = 256
 )
 
-// heldAcks holds back the unconfirmed acks of a queue. JetStream still gets them in their original order. It is safe
-// for concurrent use. Two kinds of ack are expensive:
+// heldAcks holds back the acks of a queue, and a confirmed one only if the broker has logged it. JetStream still gets
+// them in their original order. It is safe for concurrent use. Two kinds of ack are expensive:
 //
 //   - The ack of the last message makes nats-server replace the stream's block file. That slows down the next sync, and
 //     each node of a cluster also syncs the directory. Holding the newest ack keeps the stream from becoming empty.
@@ -41,10 +40,11 @@ type heldAcks struct {
 	isCluster bool
 	// mu guards the fields below. It is held while the acks are published, so that no later request overtakes them.
 	mu        sync.Mutex
-	maxSeq    uint64 // the highest sequence whose ack has been held
+	newest    messageID // of the last ack that has been held
+	maxSeq    uint64    // the highest sequence whose ack has been held
 	subjects  []string
 	bodyBytes int
-	ackedAt   time.Time   // when the last ack came, in a cluster
+	ackedAt   time.Time   // when the last ack came that could be held
 	timer     *time.Timer // nil until the first ack is held
 	// isCollecting is true while the timer runs for maxCollectTime. If keepsNewest is true, one ack stays after that.
 	isCollecting, keepsNewest bool
@@ -53,20 +53,44 @@ type heldAcks struct {
 
 	emptiedAt  time.Time // when isEmptyingDue last returned true
 	ackedBytes int       // since emptiedAt
+
+	// The latest acks were for the consecutive messages from runStart to runEnd.
+	runStart messageID
+	runEnd   uint64
+}
+
+// messageID tells a message from one with the same sequence in a recreated stream.
+type messageID struct {
+	seq      uint64
+	storedAt int64
+}
+
+// extendRun records any ack of the queue.
+func (h *heldAcks) extendRun(d *Delivery) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if d.Sequence != h.runEnd+1 || h.runStart.storedAt < d.subscription.stream.recreatedAtNanos.Load() {
+		h.runStart = messageID{d.Sequence, d.storedAt}
+	}
+	h.runEnd = d.Sequence
+}
+
+// wasAckHeld reports whether the last ack that the stream has held was for the message of d.
+func (st *Stream) wasAckHeld(d *Delivery) bool {
+	st.heldAcks.mu.Lock()
+	defer st.heldAcks.mu.Unlock()
+	return st.heldAcks.newest == messageID{d.Sequence, d.storedAt}
 }
 
 // holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
 func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
-	if st.MayHoldAcks == nil {
-		return false
-	}
 	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	isBusy := false
-	if h.isCluster {
+	if h.isCluster || d.wasLast {
 		now := time.Now()
-		isBusy = now.Sub(h.ackedAt) < maxCollectTime
+		isBusy = h.isCluster && now.Sub(h.ackedAt) < maxCollectTime
 		h.ackedAt = now
 	}
 	if !isBusy {
@@ -74,7 +98,7 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	}
 	h.ackedBytes += d.Size + estimatedOverheadBytes
 	h.keepsNewest = d.wasLast && st.isCurrent(d) && !h.isEmptyingDue()
-	if !isBusy && !h.keepsNewest || !st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size) {
+	if !isBusy && !h.keepsNewest || !st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size, st.areOldestAcked(d)) {
 		h.send(st.client)
 		return false
 	}
@@ -86,8 +110,30 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	}
 	h.subjects = append(h.subjects, d.Reply)
 	h.bodyBytes += d.Size
+	h.newest = messageID{d.Sequence, d.storedAt}
 	h.maxSeq = max(h.maxSeq, d.Sequence)
 	return true
+}
+
+// areOldestAcked returns a function that reports whether all messages up to d are known to be acked. Its caller holds
+// st.heldAcks.mu.
+func (st *Stream) areOldestAcked(d *Delivery) func() bool {
+	seq := d.Sequence
+	return func() bool {
+		h := &st.heldAcks
+		return h.runEnd == seq && st.client.cfg.Broker.FirstSequence(st.Name) >= h.runStart.seq
+	}
+}
+
+// maxHold returns how long the queue may wait for its turn to become empty.
+func (st *Stream) maxHold() time.Duration {
+	switch {
+	case st.heldAcks.isCluster:
+		return maxClusterAckHold
+	case st.client.cfg.Broker.HasAckLog():
+		return maxLoggedAckHold
+	}
+	return maxAckHold
 }
 
 // startAckTimer makes releaseAcks run after delay. The caller holds st.heldAcks.mu.
@@ -104,6 +150,7 @@ func (st *Stream) releaseAcks() {
 	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	timeLeft := st.maxHold() - time.Since(h.ackedAt)
 	switch {
 	case len(h.subjects) == 0:
 	case h.isCollecting && h.keepsNewest:
@@ -111,17 +158,17 @@ func (st *Stream) releaseAcks() {
 		h.send(st.client)
 		h.subjects = append(h.subjects, newest)
 		st.startAckTimer(maxAckHold - maxCollectTime)
-	case h.isCluster && h.keepsNewest && time.Since(h.ackedAt) < maxClusterAckHold && !st.client.takeEmptyingTurn():
-		st.startAckTimer(min(maxAckHold, maxClusterAckHold-time.Since(h.ackedAt)))
+	case h.keepsNewest && timeLeft > 0 && !st.client.takeEmptyingTurn():
+		st.startAckTimer(min(maxAckHold, timeLeft))
 	default:
 		h.flush(st.client)
 	}
 }
 
-// takeEmptyingTurn reports whether another queue of a cluster node may become empty now.
+// takeEmptyingTurn reports whether another queue may become empty now.
 func (c *Client) takeEmptyingTurn() bool {
 	last := c.emptiedAt.Load()
-	isDue := last == nil || time.Since(*last) >= minClusterEmptyingInterval
+	isDue := last == nil || time.Since(*last) >= emptyingTurnInterval
 	return isDue && c.emptiedAt.CompareAndSwap(last, new(time.Now()))
 }
 
@@ -156,8 +203,7 @@ func (st *Stream) isCurrent(d *Delivery) bool {
 	case <-d.subscription.stop:
 		return false
 	default:
-		info, _ := message.ParseAckSubject(d.Reply)
-		return st.IsKnownToExist() && info.StoredAt.UnixNano() >= st.recreatedAtNanos.Load()
+		return st.IsKnownToExist() && d.storedAt >= st.recreatedAtNanos.Load()
 	}
 }
 

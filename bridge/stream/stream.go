@@ -64,8 +64,9 @@ type Stream struct {
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
 	// MayHoldAcks reports whether count acked messages, whose bodies have the given total size, may stay in the stream
-	// for a moment (see heldAcks). If the function is nil, no message may.
-	MayHoldAcks func(count, bodyBytes int) bool
+	// for a moment (see heldAcks). areOldest reports whether they are known to be its oldest messages. MayHoldAcks is
+	// nil unless the stream is a queue of the embedded server.
+	MayHoldAcks func(count, bodyBytes int, areOldest func() bool) bool
 	// OnPublished, if not nil, is called with the messages of each publish that has ended, even if it has failed. It
 	// must not block.
 	OnPublished func([]*nats.Msg)

@@ -391,6 +391,10 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	s.stream.AwaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
 	d.subscription, d.wasLast = s, info.NumPending == 0
+	if info.DeliveryCount > 1 && s.stream.wasAckHeld(&d) { // The process was paused, or the ack was lost.
+		_ = s.client.sendAck(d.Reply, ackPayload) // This fails only if the connection is closed.
+		return true
+	}
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return true
@@ -487,5 +491,8 @@ func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 
 // newDelivery returns the Delivery with which m can be acked or nacked.
 func newDelivery(m *nats.Msg, info message.DeliveryInfo) Delivery {
-	return Delivery{Reply: m.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(m.Data), Origin: message.LastHeaderValue(m.Header, message.OriginHeader)}
+	return Delivery{
+		Reply: m.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(m.Data),
+		Origin: message.LastHeaderValue(m.Header, message.OriginHeader), storedAt: info.StoredAt.UnixNano(),
+	}
 }

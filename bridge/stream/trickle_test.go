@@ -312,20 +312,16 @@ func TestHeldAckTravelsWithPull(t *testing.T) {
 	})
 }
 
-func TestNoAckIsHeldNearLimits(t *testing.T) {
+func TestNoAckIsHeldNearSizeLimit(t *testing.T) {
 	t.Parallel()
-	for name, settings := range map[string]queue.Settings{
-		"max_length": {MaxLength: 1_000, Overflow: "reject-publish"}, "max_length_bytes": {MaxLengthBytes: 1 << 30}, "max_bytes": {MaxBytes: 64 << 10},
-	} {
-		t.Run(name, bubble.Wrap(func(t *testing.T) {
-			tr := startTrickle(t, settings)
-			for range 20 {
-				if tr.passMessage(); tr.sub.FreezeHeldAck() {
-					t.Fatal("an ack is held")
-				}
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{MaxBytes: 64 << 10})
+		for range 20 {
+			if tr.passMessage(); tr.sub.FreezeHeldAck() {
+				t.Fatal("an ack is held")
 			}
-		}))
-	}
+		}
+	})
 }
 
 // sendBurst stores the numbers from 0 to count-1 as one batch.

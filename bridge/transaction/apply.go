@@ -38,7 +38,7 @@ const (
 // when this node began to write the record. deferral is for the fast batches, and onAcked gets the result of the acks.
 func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time, deferral broker.Deferral, onAcked func(error)) error {
 	ackResult := make(chan error, 1)
-	l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) {
+	l.cfg.Bridge.Streams.ApplyAcks(rec.Acks, func(err error) {
 		ackResult <- err
 		onAcked(err)
 	})

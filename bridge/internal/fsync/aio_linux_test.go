@@ -45,8 +45,8 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)
-	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookupStream: newStreamLookup(js), streams: map[string]*trackedStream{}, waitersByStream: map[string][]func(error){}}
-	s.compactionGuard = &compactionGuard{}
+	s := newSyncer(store, expectNoMorePubAcks, newStreamLookup(js))
+	defer s.compactionGuard.close()
 	defer s.asyncSyncer.close()
 	streamNames := make([]string, 5)
 	for i := range streamNames {

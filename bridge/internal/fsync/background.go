@@ -28,7 +28,7 @@ func (s *Syncer) runBackgroundSync() {
 		select {
 		case <-ticker.C:
 			// Errors are ignored, because the next tick tries again. Syncer.Err reports permanent failures.
-			_ = s.journal.saveOffset()
+			s.journal.saveOffset()
 			_ = s.syncChangedStreams(minTimeSinceRequestedSync)
 		case <-s.stop:
 			return
@@ -77,7 +77,7 @@ func (s *Syncer) syncChangedStreams(minIdle time.Duration) error {
 		}
 		return err
 	})
-	return errors.Join(append(errs, s.syncRemovals(), s.commitJournal())...)
+	return errors.Join(append(errs, s.syncRemovals(), s.journal.commit())...)
 }
 
 // syncRemovals syncs the directories from which JetStream may have removed blocks. The removal is the only record that

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -33,6 +34,8 @@ type trackedDir struct {
 	journal *journal // nil unless the directory holds blocks
 	// newestFileID is the file that was the newest block when it was synced fully, so that its name is on disk.
 	newestFileID fileID
+	// lastGrowth is how many bytes the newest block had gained at its last sync. It needs no lock.
+	lastGrowth atomic.Int64
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -131,18 +134,44 @@ func (d *trackedDir) syncListedFiles(wasListedAgain bool) error {
 	return nil
 }
 
-// addTailToJournal reports whether the file that info describes has only grown, and the journal has the new bytes.
-func (d *trackedDir) addTailToJournal(info os.FileInfo) bool {
+// addTailToJournal reports whether the file that info describes is new or has only grown, and the journal has the new
+// bytes.
+func (d *trackedDir) addTailToJournal(info os.FileInfo) (isTaken bool) {
 	name := info.Name()
 	old := d.infoAtLastSync[name]
-	if d.journal == nil || !os.SameFile(old, info) || !d.journal.addTail(d.filePath(name), d.newestFileID, old.Size(), info.Size()) {
-		return false
+	id := d.newestFileID
+	maxBytes := int64(maxTailBytes)
+	if d.hasSpares { // The consumers keep up, so the block will probably be deleted before a checkpoint writes it.
+		maxBytes = maxSmallBlockBytes
 	}
-	d.infoAtLastSync[name] = info
-	return true
+	switch {
+	case d.journal == nil:
+	case os.SameFile(old, info):
+		isTaken = info.Size()-old.Size() <= maxBytes && d.journal.addAppend(d.filePath(name), id, old.Size(), info.Size())
+	case old == nil && d.hasSpares && id != fileID{}: // The directory is safe once it has had a newest block.
+		id = identifyPath(d.filePath(name))
+		isTaken = info.Size() <= maxBytes && d.journal.addNewBlock(d.filePath(name), id, info.Size())
+	}
+	if isTaken {
+		d.recordSync(info, id)
+	}
+	return isTaken
 }
 
-// syncFile syncs a file if it has changed since its last sync, or leaves that to Syncer.commitJournal.
+// recordSync records that the file id is safe as info describes it, and so is its name.
+func (d *trackedDir) recordSync(info os.FileInfo, id fileID) {
+	growth := info.Size()
+	if old := d.infoAtLastSync[info.Name()]; old != nil {
+		growth -= old.Size()
+	}
+	d.infoAtLastSync[info.Name()] = info
+	if info.Name() == d.fileNames[len(d.fileNames)-1] {
+		d.newestFileID = id
+		d.lastGrowth.Store(growth)
+	}
+}
+
+// syncFile syncs a file if it has changed since its last sync, or leaves that to the next commit of the journal.
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
 	if info, err := os.Stat(path); err != nil || isUnchanged(d.infoAtLastSync[name], info) || d.addTailToJournal(info) {
@@ -155,15 +184,14 @@ func (d *trackedDir) syncFile(name string) error {
 		if err != nil {
 			return err
 		}
-		if id := identifyFile(f); id == d.newestFileID && os.SameFile(d.infoAtLastSync[name], info) {
-			err = syncData(f)
-		} else if err = syncFully(f); err == nil && d.journal != nil {
-			if d.journal.cancelTails(path, id); name == d.fileNames[len(d.fileNames)-1] {
-				d.newestFileID = id
-			}
+		id := identifyFile(f)
+		if d.journal == nil {
+			err = syncFully(f)
+		} else {
+			err = d.journal.syncDirectly(f, id, id == d.newestFileID && os.SameFile(d.infoAtLastSync[name], info))
 		}
 		if err == nil {
-			d.infoAtLastSync[name] = info
+			d.recordSync(info, id)
 		}
 		return err
 	})

@@ -8,11 +8,13 @@
 // and consumers, so a power cut could remove them entirely. On Linux, inotify tells the Syncer which streams have
 // changed, so that it does not have to look at the idle ones.
 //
-// Start with syncer.go, which manages the waiters. background.go and watch_linux.go find the changed streams, and
-// stream.go and dir.go find the changed files. missing_files.go handles streams whose files are not found or were
-// deleted. journal.go lets the appends to many streams share one disk write, and aio_linux.go syncs many files at once.
-// rewrite_linux.go protects compacted blocks, and settings.go changed settings. After a crash, journal_replay.go
-// completes the blocks, and gaps.go examines them.
+// Start with syncer.go and round.go, which manage the waiters. background.go and watch_linux.go find the changed
+// streams, and stream.go and dir.go find the changed files. missing_files.go handles streams whose files are not found
+// or were deleted. aio_linux.go syncs many files at once. rewrite_linux.go protects compacted blocks, and settings.go
+// changed settings.
+//
+// journal.go lets the appends to many streams, and the acks in notes.go, share one disk write. checkpoint.go frees its
+// files again. After a crash, journal_replay.go completes the blocks, and gaps.go examines them.
 //
 // A cluster node has no Syncer, because its Raft logs hold every confirmed change. A [LogSyncer] lets those logs share
 // the journal (log_syncer.go and raft_log.go).

@@ -1,7 +1,9 @@
 package fsync
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,6 +22,28 @@ func syncData(f *os.File) error {
 		return &syncError{&fs.PathError{Op: "fdatasync", Path: f.Name(), Err: err}}
 	}
 	return nil
+}
+
+// reserveSpace extends a file to size bytes, which can then be written even if the disk is full.
+func reserveSpace(f *os.File, size int64) error { return unix.Fallocate(int(f.Fd()), 0, 0, size) }
+
+// dirSyncCoversNewFiles reports whether the sync of a directory below dir is known to keep its new files in a power
+// cut, although without their content. ext4 without its own journal would write their names, but not their inodes.
+func dirSyncCoversNewFiles(dir string) bool {
+	var (
+		fileSystem unix.Statfs_t
+		info       unix.Stat_t
+	)
+	if unix.Statfs(dir, &fileSystem) != nil || unix.Stat(dir, &info) != nil {
+		return false
+	}
+	if fileSystem.Type == unix.XFS_SUPER_MAGIC {
+		return true
+	}
+	number := uint64(info.Dev) //nolint:unconvert // The type depends on the architecture.
+	device, _ := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(number), unix.Minor(number)))
+	task, err := os.ReadFile("/sys/fs/ext4/" + filepath.Base(device) + "/journal_task")
+	return err == nil && !bytes.HasPrefix(task, []byte("<none>"))
 }
 
 // identifyFile and identifyPath return the zero fileID after an error.

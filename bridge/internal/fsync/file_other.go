@@ -16,6 +16,8 @@ func identifyPath(string) fileID   { return fileID{} }
 
 func readFromFile(string, fileID, []byte, int64) bool { return false }
 func openFile(string, fileID) *os.File                { return nil }
+func reserveSpace(*os.File, int64) error              { return nil }
+func dirSyncCoversNewFiles(string) bool               { return false }
 
 // asyncSyncer is a no-op on this platform. See aio_linux.go.
 type asyncSyncer struct{}

@@ -28,6 +28,11 @@ func readFile(t *testing.T, path string) []byte {
 	return content
 }
 
+func replayQuietly(dir string) error {
+	_, err := ReplayJournal(dir, slog.New(slog.DiscardHandler))
+	return err
+}
+
 // journaledBlock is the first block of the queue in a journalTest, relative to the "jetstream" directory.
 const journaledBlock = globalAccountStreamsDir + "Q/msgs/1.blk"
 
@@ -40,6 +45,11 @@ type journalTest struct {
 
 func newJournalTest(t *testing.T) (jt journalTest, syncedBlock []byte) {
 	t.Helper()
+	return newJournalTestWith(t, JournalConfig{})
+}
+
+func newJournalTestWith(t *testing.T, cfg JournalConfig) (jt journalTest, syncedBlock []byte) {
+	t.Helper()
 	js, dir := startServer(t)
 	jt = journalTest{startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js)), t, js}
 	t.Cleanup(func() {
@@ -47,9 +57,12 @@ func newJournalTest(t *testing.T) (jt journalTest, syncedBlock []byte) {
 			must(t, jt.Stop())
 		}
 	})
-	if must(t, jt.OpenJournal()); jt.journal.file == nil {
+	err := jt.OpenJournal(cfg)
+	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skip("the file system does not report when a file was created")
 	}
+	must(t, err)
+	jt.journal.takesNewBlocks = true // The tests cut no power.
 	createQueue(t, js, "Q")
 	return jt, jt.send(100)
 }
@@ -66,17 +79,19 @@ func (jt journalTest) send(bodySizes ...int) []byte {
 	return readFile(jt.t, filepath.Join(jt.dir, journaledBlock))
 }
 
+// readJournal returns the content of the active file.
 func (jt journalTest) readJournal() []byte {
-	jt.journal.mu.Lock()
-	defer jt.journal.mu.Unlock()
-	return readFile(jt.t, filepath.Join(jt.dir, journalPath))
+	jt.journal.writeMu.Lock()
+	defer jt.journal.writeMu.Unlock()
+	return readFile(jt.t, jt.journal.active.path)
 }
 
 // fillJournal leaves no room for another batch.
 func (jt journalTest) fillJournal() {
-	jt.journal.mu.Lock()
-	defer jt.journal.mu.Unlock()
-	jt.journal.offset = JournalBytes - 100
+	jt.journal.writeMu.Lock()
+	defer jt.journal.writeMu.Unlock()
+	jt.journal.active.offset = JournalBytes - 20
+	jt.journal.active.savedOffset = jt.journal.active.offset
 }
 
 // replay runs ReplayJournal on a store with the given files. A nil block does not exist.
@@ -89,12 +104,13 @@ func replay(t *testing.T, journal, block []byte) (newBlock []byte, isDamaged, ha
 		}
 	}
 	var log strings.Builder
-	must(t, ReplayJournal(dir, slog.New(slog.NewTextHandler(&log, nil))))
+	_, err := ReplayJournal(dir, slog.New(slog.NewTextHandler(&log, nil)))
+	must(t, err)
 	if _, err := os.Stat(filepath.Join(dir, journalPath)); err == nil {
 		t.Error("the journal is still there")
 	}
 	newBlock, _ = os.ReadFile(filepath.Join(dir, journaledBlock))
-	_, err := os.Stat(filepath.Join(dir, DamagedJournalPath))
+	_, err = os.Stat(filepath.Join(dir, DamagedJournalPath))
 	return newBlock, err == nil, strings.Contains(log.String(), "WARN")
 }
 
@@ -135,7 +151,7 @@ func TestReplayOverwritesOldDiskContent(t *testing.T) {
 	path, unwritten := filepath.Join(jt.dir, journaledBlock), bytes.Repeat([]byte("?"), len(complete)-len(synced))
 	must(t, os.WriteFile(path, slices.Concat(synced, unwritten), 0o600))
 	must(t, os.WriteFile(filepath.Join(jt.dir, journalPath), journal, 0o600))
-	if must(t, ReplayJournal(jt.dir, slog.New(slog.DiscardHandler))); !bytes.Equal(readFile(t, path), complete) {
+	if must(t, replayQuietly(jt.dir)); !bytes.Equal(readFile(t, path), complete) {
 		t.Error("the block is not complete")
 	}
 }
@@ -201,7 +217,7 @@ func TestRecreatedBlockIsSynced(t *testing.T) {
 	jt, _ := newJournalTest(t)
 	path := filepath.Join(jt.dir, journaledBlock)
 	earlierFile := identifyPath(path)
-	if earlierFile.createdAt--; jt.journal.addTail(path, earlierFile, 50, 100) {
+	if earlierFile.createdAt--; jt.journal.addAppend(path, earlierFile, 50, 100) {
 		t.Error("the journal has taken the tail of another file")
 	}
 	must(t, jt.js.DeleteStream(t.Context(), "Q"))
@@ -216,8 +232,8 @@ func TestJournalStartsNewLap(t *testing.T) {
 	t.Parallel()
 	jt, _ := newJournalTest(t)
 	jt.send(100, 100, 100)
-	jt.fillJournal()
 	synced := jt.send(100)
+	jt.fillJournal()
 	complete, journal := jt.send(10), jt.readJournal()
 	if tails := parseJournal(journal).tailsByPath[journaledBlock]; len(tails) != 1 {
 		t.Errorf("got %d tails, want only that of the new lap", len(tails))
@@ -266,7 +282,7 @@ func TestFailedJournalWriteIsPermanent(t *testing.T) {
 	t.Parallel()
 	jt, synced := newJournalTest(t)
 	confirmed := jt.send(100)
-	must(t, jt.journal.file.Close())
+	must(t, jt.journal.active.file.Close())
 	publish(t, jt.js, "Q", 1, 100)
 	for _, err := range []error{jt.waitForSync("Q"), jt.waitForSync("Q"), jt.Stop()} {
 		if !errors.Is(err, ErrSyncFailed) {
@@ -284,42 +300,46 @@ func TestCheckpointWaitsForOtherSyncs(t *testing.T) {
 	t.Parallel()
 	jt, _ := newJournalTest(t)
 	jt.send(100)
-	jt.backgroundMu.Lock()
 	jt.fillJournal()
-	publish(t, jt.js, "Q", 1, 100)
-	jt.checkpointMu.RLock()
-	result := make(chan error, 1)
-	jt.NotifyWhenSynced("Q", func(err error) { result <- err })
+	jt.send(100)
+	jt.backgroundMu.Lock()
+	jt.journal.syncsMu.RLock()
+	jt.journal.writeMu.Lock()
+	jt.journal.checkpoint.run(false)
+	jt.journal.writeMu.Unlock()
 	poll.True(t, "the checkpoint waits", func() bool {
-		isFree := jt.checkpointMu.TryRLock()
+		isFree := jt.journal.syncsMu.TryRLock()
 		if isFree {
-			jt.checkpointMu.RUnlock()
+			jt.journal.syncsMu.RUnlock()
 		}
 		return !isFree
 	})
 	jt.RecordFailure(syscall.EIO)
-	jt.checkpointMu.RUnlock()
+	jt.journal.syncsMu.RUnlock()
 	jt.backgroundMu.Unlock()
-	for _, err := range []error{<-result, jt.Stop()} {
-		if !errors.Is(err, ErrSyncFailed) {
-			t.Errorf("got %v, want %v", err, ErrSyncFailed)
-		}
+	if err := jt.Stop(); !errors.Is(err, ErrSyncFailed) {
+		t.Errorf("got %v, want %v", err, ErrSyncFailed)
 	}
-	if len(parseJournal(jt.readJournal()).tailsByPath) == 0 {
+	if len(parseJournal(readFile(t, jt.journal.spare.path)).tailsByPath) == 0 {
 		t.Error("the journal has lost its tails")
 	}
 }
 
 // FuzzParseJournal gives arbitrary tails a valid checksum, and appends arbitrary bytes.
 func FuzzParseJournal(f *testing.F) {
-	for _, path := range []string{"/" + journaledBlock, "/../outside"} {
-		tails, _ := new(journal).appendTail(path, fileID{}, 100, 50)
-		f.Add(tails, []byte("a lap ID\xff\xff\xff\xff"))
+	for _, path := range []string{journaledBlock, "../outside"} {
+		for _, offset := range []int64{100, newBlockOffset, noteOffset} {
+			r := newRound(0)
+			r.addTail(path, fileID{}, offset, 50)
+			f.Add((*r.batch)[batchHeaderBytes:], []byte("a lap ID\xff\xff\xff\xff"))
+		}
 	}
 	f.Fuzz(func(t *testing.T, tails, rest []byte) {
-		j, content := journal{lapID: binary.LittleEndian.Uint64([]byte("a lap ID"))}, make([]byte, pageBytes)
-		copy(content, j.appendBatch([]byte(journalMagic), make([]byte, 8)))
-		for path := range parseJournal(append(j.appendBatch(content, tails), rest...)).tailsByPath {
+		lapID := binary.LittleEndian.Uint64([]byte("a lap ID"))
+		content := make([]byte, pageBytes)
+		copy(content, append([]byte(journalMagic), sealBatch(make([]byte, batchHeaderBytes+8), lapID)...))
+		batch := sealBatch(append(make([]byte, batchHeaderBytes), tails...), lapID)
+		for path := range parseJournal(slices.Concat(content, batch, rest)).tailsByPath {
 			if !filepath.IsLocal(path) {
 				t.Errorf("the path %q is outside the store", path)
 			}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,9 +22,15 @@ const DamagedJournalPath = journalPath + ".damaged"
 // "jetstream" directory of a server that is not running. Call it before anything else reads the blocks. It is a no-op
 // without a journal, and can be repeated after an error or a crash.
 //
+// It returns the notes, oldest first. The caller must apply them, and then call DiscardNotes.
+//
 // Of a damaged journal, it replays the intact batches. The caller must report the file at DamagedJournalPath.
-func ReplayJournal(dir string, log *slog.Logger) error {
-	return errors.Join(replayFiles(dir, log, filepath.Join(dir, journalPath), filepath.Join(dir, secondJournalPath)), replayFormerJournal(dir, log))
+func ReplayJournal(dir string, log *slog.Logger) ([]Note, error) {
+	notes, err := readSavedNotes(dir)
+	if err == nil {
+		notes, err = replayFiles(dir, log, notes, filepath.Join(dir, journalPath), filepath.Join(dir, secondJournalPath))
+	}
+	return notes, errors.Join(err, replayFormerJournal(dir, log))
 }
 
 // replayFormerJournal replays and removes the journal of an earlier build, whose directory is directly in dir. The
@@ -33,7 +40,7 @@ func replayFormerJournal(dir string, log *slog.Logger) error {
 	if _, err := os.Stat(formerDir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := replayFiles(dir, log, filepath.Join(formerDir, filepath.Base(journalPath))); err != nil {
+	if _, err := replayFiles(dir, log, nil, filepath.Join(formerDir, filepath.Base(journalPath))); err != nil {
 		return err
 	}
 	err := keepDamagedJournal(dir, filepath.Join(formerDir, filepath.Base(DamagedJournalPath)))
@@ -55,14 +62,20 @@ func keepDamagedJournal(dir, path string) error {
 	return errors.Join(syncJournalDirs(dir), SyncDir(filepath.Dir(path)))
 }
 
-// replayFiles replays those of the journal files that exist, and removes them.
-func replayFiles(dir string, log *slog.Logger, paths ...string) error {
+// replayFiles replays those of the journal files that exist, and removes them. It appends their notes to notes.
+func replayFiles(dir string, log *slog.Logger, notes []Note, paths ...string) ([]Note, error) {
 	laps, err := readLaps(paths)
 	if err != nil || len(laps) == 0 {
-		return err
+		return notes, err
 	}
 	if err := completeBlocks(dir, mergeLaps(laps), log); err != nil {
-		return err
+		return nil, err
+	}
+	for _, lap := range laps {
+		notes = append(notes, lap.notes...)
+	}
+	if err := saveNotes(dir, notes); err != nil { // A start must work on a full disk.
+		log.Warn("failed to save the acknowledgments in the journal; they are undone if this start fails", "err", err)
 	}
 	for _, lap := range laps { // The older lap must not outlast the one that cancels its tails.
 		if lap.isDamaged {
@@ -71,13 +84,13 @@ func replayFiles(dir string, log *slog.Logger, paths ...string) error {
 			err = removeJournal(lap.path)
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if lap.hasTornWrite && !lap.isDamaged {
 			log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", lap.path)
 		}
 	}
-	return nil
+	return notes, nil
 }
 
 // readLaps returns the content of the journal files that exist, oldest first.
@@ -103,13 +116,21 @@ func mergeLaps(laps []journalLap) map[string][]tail {
 	tailsByPath := make(map[string][]tail)
 	for _, lap := range laps {
 		for _, path := range lap.canceledPaths {
-			delete(tailsByPath, path)
+			deleteTails(tailsByPath, path)
 		}
 		for path, tails := range lap.tailsByPath {
 			tailsByPath[path] = append(tailsByPath[path], tails...)
 		}
 	}
 	return tailsByPath
+}
+
+// deleteTails deletes the tails of a block, or of all blocks in a directory.
+func deleteTails(tailsByPath map[string][]tail, path string) {
+	delete(tailsByPath, path)
+	if filepath.Base(path) == blockDirName {
+		maps.DeleteFunc(tailsByPath, func(block string, _ []tail) bool { return filepath.Dir(block) == path })
+	}
 }
 
 // completeBlocks writes the tails to their blocks, and syncs the blocks.
@@ -141,9 +162,10 @@ func completeBlocks(dir string, tailsByPath map[string][]tail, log *slog.Logger)
 
 // tail is data, including its anchor, that belongs at an offset in a block.
 type tail struct {
-	fileID fileID
-	offset int64
-	data   []byte
+	fileID      fileID
+	offset      int64
+	data        []byte
+	anchorBytes int // 0 at the start of a new block
 }
 
 // journalLap is the content of a journal file.
@@ -152,13 +174,14 @@ type journalLap struct {
 	id            uint64
 	tailsByPath   map[string][]tail // oldest first
 	canceledPaths []string          // these also lose their tails in an earlier lap
+	notes         []Note
 	// A batch is written only when the previous one is on disk, so a power cut can tear only the last. No RECEIPT
 	// depends on such a batch. An invalid batch anywhere else, or before the offset in the first page, is damage.
 	hasTornWrite, isDamaged bool
 }
 
 func parseJournal(content []byte) journalLap {
-	lap := journalLap{tailsByPath: make(map[string][]tail), isDamaged: len(content) != JournalBytes}
+	lap := journalLap{tailsByPath: make(map[string][]tail), isDamaged: len(content) < JournalBytes}
 	if len(content) < pageBytes+lapIDBytes {
 		return lap
 	}
@@ -206,19 +229,32 @@ func (lap *journalLap) addTails(tails []byte) bool {
 		if end > int64(len(tails)) {
 			return false
 		}
-		switch path := string(tails[tailHeaderBytes:pathEnd]); {
+		path := string(tails[tailHeaderBytes:pathEnd])
+		t := tail{
+			fileID: fileID{binary.LittleEndian.Uint64(tails[16:]), int64(binary.LittleEndian.Uint64(tails[24:]))},
+			offset: int64(binary.LittleEndian.Uint64(tails[8:])), data: tails[pathEnd:end], anchorBytes: anchorBytes,
+		}
+		switch {
 		case !filepath.IsLocal(path):
 			return false
-		case end == pathEnd:
-			delete(lap.tailsByPath, path)
-			lap.canceledPaths = append(lap.canceledPaths, path)
+		case len(t.data) == 0:
+			lap.cancel(path)
+		case t.offset == noteOffset:
+			lap.notes = append(lap.notes, Note{path, bytes.Clone(t.data)}) // Notes outlive the content of the file.
+		case t.offset == newBlockOffset:
+			lap.cancel(path)
+			lap.tailsByPath[path] = []tail{{fileID: t.fileID, data: t.data}}
 		default:
-			id := fileID{binary.LittleEndian.Uint64(tails[16:]), int64(binary.LittleEndian.Uint64(tails[24:]))}
-			lap.tailsByPath[path] = append(lap.tailsByPath[path], tail{id, int64(binary.LittleEndian.Uint64(tails[8:])), tails[pathEnd:end]})
+			lap.tailsByPath[path] = append(lap.tailsByPath[path], t)
 		}
 		tails = tails[end:]
 	}
 	return len(tails) == 0
+}
+
+func (lap *journalLap) cancel(path string) {
+	deleteTails(lap.tailsByPath, path)
+	lap.canceledPaths = append(lap.canceledPaths, path)
 }
 
 // completeBlock writes the tails that fit into a block. It never creates a file.
@@ -257,7 +293,7 @@ func completeBlock(path string, tails []tail, log *slog.Logger) (wasIncomplete b
 // any file other than the original one, such bytes may be the messages of a compacted block.
 func (t tail) canComplete(id fileID, found []byte) bool {
 	for i, c := range found {
-		if c != t.data[i] && (i < anchorBytes || c != 0 && id != t.fileID) {
+		if c != t.data[i] && (i < t.anchorBytes || c != 0 && id != t.fileID) {
 			return false
 		}
 	}

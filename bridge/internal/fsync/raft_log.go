@@ -48,10 +48,12 @@ func (l *Log) SyncAppend(seq uint64, length int64) error {
 		return l.syncFiles()
 	}
 	l.safeBytes += length
-	if length > maxTailBytes || !l.syncer.commit(l.path, l.id, offset, data) {
-		return l.syncer.record(syncData(l.file))
+	if length <= maxTailBytes {
+		if r := l.syncer.addData(l.path, l.id, offset, data); r != nil {
+			return l.syncer.await(r, true)
+		}
 	}
-	return l.syncer.Err()
+	return l.syncer.record(syncData(l.file))
 }
 
 // read fills data from the block at l.path, and reports whether it succeeded.
@@ -91,7 +93,7 @@ func (l *Log) cancelTails() {
 	if l.file != nil {
 		_ = l.file.Close() // It was only read.
 		l.file = nil
-		l.syncer.commit(l.path, fileID{}, 0, nil)
+		_ = l.syncer.await(l.syncer.addData(l.path, l.id, 0, nil), true) // The error is permanent.
 	}
 }
 

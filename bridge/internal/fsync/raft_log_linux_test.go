@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -64,7 +63,7 @@ func (l *testLog) add(length int, filler byte) error {
 func (lt logTest) copyStore() (dir string) {
 	lt.writeMu.Lock()
 	defer lt.writeMu.Unlock()
-	lt.checkpoint.Wait()
+	lt.checkpoint.finish()
 	dir = lt.t.TempDir()
 	must(lt.t, os.CopyFS(dir, os.DirFS(lt.dir)))
 	return dir
@@ -88,7 +87,7 @@ func (lt logTest) inCopy(dir, path string) string { return filepath.Join(dir, pa
 func (lt logTest) expectReplay(dir string, l *testLog, keptBytes int64) {
 	lt.t.Helper()
 	must(lt.t, os.Truncate(lt.inCopy(dir, l.block), keptBytes))
-	must(lt.t, ReplayJournal(dir, slog.New(slog.DiscardHandler)))
+	must(lt.t, replayQuietly(dir))
 	if got, want := readFile(lt.t, lt.inCopy(dir, l.block)), readFile(lt.t, l.block); !bytes.Equal(got, want) {
 		lt.t.Errorf("the replay has left %d bytes in %s, which differ from the log's %d", len(got), l.block, len(want))
 	}
@@ -117,7 +116,7 @@ func TestConcurrentLogsAreReplayed(t *testing.T) {
 	for _, l := range logs {
 		must(t, os.Truncate(lt.inCopy(dir, l.block), 100))
 	}
-	must(t, ReplayJournal(dir, slog.New(slog.DiscardHandler)))
+	must(t, replayQuietly(dir))
 	for _, l := range logs {
 		if !bytes.Equal(readFile(t, lt.inCopy(dir, l.block)), readFile(t, l.block)) {
 			t.Errorf("%s is incomplete", l.block)
@@ -214,7 +213,7 @@ func TestFailedJournalStaysForReplay(t *testing.T) {
 	if err := lt.Stop(); !errors.Is(err, ErrSyncFailed) {
 		t.Errorf("Stop: got %v, want %v", err, ErrSyncFailed)
 	}
-	must(t, errors.Join(os.Truncate(l.block, 100), ReplayJournal(lt.dir, slog.New(slog.DiscardHandler))))
+	must(t, errors.Join(os.Truncate(l.block, 100), replayQuietly(lt.dir)))
 	if !bytes.Equal(readFile(t, l.block), confirmed) {
 		t.Error("the replay has not restored the confirmed entry")
 	}

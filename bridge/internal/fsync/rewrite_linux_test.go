@@ -72,7 +72,7 @@ func trackQueue(t *testing.T, js jetstream.JetStream, dir string) (*trackedStrea
 	}
 	c := createQueue(t, js, "Q_a")
 	publish(t, js, "Q_a", 10, 100)
-	st := newTrackedStream(filepath.Join(dir, globalAccountStreamsDir, "Q_a"), guard, nil)
+	st := newTrackedStream(filepath.Join(dir, globalAccountStreamsDir, "Q_a"), guard, newJournal(dir, &Failure{}))
 	if must(t, st.sync(false)); hasSyncAttribute(t, st.blockDir.path) {
 		t.Fatal("the directory of a small queue has the sync attribute")
 	}

@@ -51,6 +51,7 @@ type trackedStream struct {
 	mu                 sync.Mutex
 	configDir          trackedDir             // guarded by mu; the stream's configuration files
 	blockDir           trackedDir             // guarded by mu; the message blocks
+	blockDirID         fileID                 // guarded by mu; that directory at its last listing
 	consumersDir       trackedDir             // guarded by mu; has a subdirectory for each consumer
 	consumerDirsByName map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
 	newestBlock        os.FileInfo            // guarded by mu; the newest message block at the last sync; may be nil
@@ -161,6 +162,11 @@ func (st *trackedStream) syncBlocks() error {
 	d, oldNames := &st.blockDir, st.blockDir.fileNames
 	wasListedAgain, err := d.refreshListing()
 	if err == nil && wasListedAgain {
+		if id := identifyPath(d.path); id != st.blockDirID { // The stream is new, or a purge has replaced the directory.
+			d.journal.cancelIfReplaced(d.path, id)
+			d.newestFileID = fileID{}
+			st.blockDirID = id
+		}
 		// Without the attribute on its directory, an emptied stream often loses its last sequence in a power cut. A
 		// queue can recover from that, because its consumer keeps no position on disk.
 		err = st.compactionGuard.protectBlockDir(d, strings.HasPrefix(st.name(), QueueStreamPrefix))

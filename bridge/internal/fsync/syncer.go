@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,22 +15,13 @@ import (
 const (
 	// maxParallelSyncs is how many streams are synced at the same time for callers of NotifyWhenSynced.
 	maxParallelSyncs = 64
-	// The Syncer waits briefly before each round of syncs, so that more publishes can share the round. A publish that
-	// just misses a round has to wait for both that round and the next. The delay is the duration of the previous round
-	// divided by groupCommitDelayDivisor, but at least minGroupCommitDelay.
-	minGroupCommitDelay     = 100 * time.Microsecond
-	groupCommitDelayDivisor = 4
-	// The delay before a round of syncs is multiplied by the number of streams in the previous round.
-	// maxGroupCommitDelayFactor is the upper limit of that multiplier.
-	maxGroupCommitDelayFactor = 8
-	// maxGroupCommitDelay limits the delay before a round of syncs. The delay is derived from the duration of the
-	// previous round, so without a limit one very slow sync would cause a long delay.
-	maxGroupCommitDelay = 50 * time.Millisecond
 	// maxDeferral is the longest time for which NotifyEventually puts off a sync.
 	maxDeferral = 20 * time.Millisecond
 	// globalAccountStreamsDir is the directory of natstomp's streams, relative to the store. "$G" is NATS's global
 	// account.
 	globalAccountStreamsDir = "$G/streams/"
+	// noStream is the name under which callers wait for the notes.
+	noStream = ""
 )
 
 // SupportedOnThisOS reports whether a Syncer can be used on this platform. On Windows, JetStream could not replace a
@@ -52,10 +41,8 @@ type Syncer struct {
 	expectsMorePubAcks func() bool
 	lookupStream       StreamLookupFunc
 	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
-	journal            journal
-	// checkpointMu is held for reading from the start of a stream's sync until its error is recorded, and for writing
-	// during a checkpoint. Lock it before any stream.
-	checkpointMu sync.RWMutex
+	hasPutOffStreams   bool        // likewise; the last round has left heavy streams to the next
+	journal            *journal
 
 	wake chan struct{}
 	stop chan struct{}
@@ -70,7 +57,8 @@ type Syncer struct {
 
 	mu              sync.Mutex
 	streams         map[string]*trackedStream // guarded by mu; by path relative to dir
-	waitersByStream map[string][]func(error)  // guarded by mu; the callbacks for the next round, by stream name
+	waitersByStream map[string]*waiterList    // guarded by mu; the callbacks for the next round, by stream name
+	waiterListCount uint64                    // guarded by mu
 	stopped         bool                      // guarded by mu; no new waiters are accepted
 	isRoundDue      bool                      // guarded by mu; one of the waiters needs an immediate sync
 
@@ -93,21 +81,33 @@ func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*
 }
 
 func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) *Syncer {
-	s := &Syncer{
-		dir: filepath.Clean(dir), expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
-		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
-		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: newCompactionGuard(),
-	}
+	s := newSyncer(dir, expectsMorePubAcks, lookup)
 	s.wg.Go(s.runGroupCommits)
 	s.wg.Go(s.runBackgroundSync)
 	return s
 }
 
+func newSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) *Syncer {
+	s := &Syncer{
+		dir: filepath.Clean(dir), expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		streams: make(map[string]*trackedStream), waitersByStream: make(map[string]*waiterList),
+		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: newCompactionGuard(),
+	}
+	s.journal = newJournal(s.dir, &s.Failure)
+	return s
+}
+
+// OpenJournal creates two journal files of JournalBytes, and starts to use them. ReplayJournal must have run before the
+// server started. After an error, the Syncer works without a journal. The error is errors.ErrUnsupported on a platform
+// or file system that can have none.
+func (s *Syncer) OpenJournal(cfg JournalConfig) error { return s.journal.open(cfg) }
+
 // NotifyWhenSynced calls done when the named stream is on disk. That includes all messages that JetStream acknowledged
 // before this call, and the configuration of the stream and its consumers. An error means that some of this data may
-// not be on disk. A call during a round of syncs is served by the next round. done must not block.
+// not be on disk. A call during a round of syncs is served by a later round. done must not block.
 //
-// Waiters are called only at the end of a round, so the streams of all earlier callers have been synced too.
+// Waiters are called only at the end of a round. By then, the streams of all earlier callers of NotifyEventually with a
+// ticket have been synced too.
 //
 // For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing, done gets
 // errFilesNotFound.
@@ -135,7 +135,14 @@ func (s *Syncer) NotifyEventually(name string, ticket Ticket, done func(error)) 
 	if s.isRoundDue = isRoundDue; !isRoundDue && len(s.waitersByStream) == 0 {
 		s.deferralTimer.Reset(maxDeferral)
 	}
-	s.waitersByStream[name] = append(s.waitersByStream[name], done)
+	waiters := s.waitersByStream[name]
+	if waiters == nil {
+		waiters = &waiterList{number: s.waiterListCount}
+		s.waiterListCount++
+		s.waitersByStream[name] = waiters
+	}
+	waiters.callbacks = append(waiters.callbacks, done)
+	waiters.hasTicket = waiters.hasTicket || ticket != 0
 	s.mu.Unlock()
 	if isRoundDue && (!wasRoundDue || !s.expectsMorePubAcks()) {
 		s.wakeGroupCommit()
@@ -164,131 +171,10 @@ func (s *Syncer) wakeGroupCommit() {
 func (s *Syncer) trackStream(relativePath string) *trackedStream {
 	st := s.streams[relativePath]
 	if st == nil {
-		st = newTrackedStream(filepath.Join(s.dir, relativePath), s.compactionGuard, &s.journal)
+		st = newTrackedStream(filepath.Join(s.dir, relativePath), s.compactionGuard, s.journal)
 		s.streams[relativePath] = st
 	}
 	return st
-}
-
-// runGroupCommits runs a round of syncs whenever callers of NotifyWhenSynced are waiting, and a final round when the
-// Syncer stops.
-func (s *Syncer) runGroupCommits() {
-	defer s.asyncSyncer.close()
-	var delay time.Duration
-	for {
-		select {
-		case <-s.wake:
-		case <-s.deferralTimer.C:
-		case <-s.stop:
-			s.syncStreamsWithWaiters()
-			return
-		}
-		s.waitForMorePubAcks(max(minGroupCommitDelay, delay))
-		start := time.Now()
-		// Compute the delay before the next round of syncs from the duration of this round. The delay falls by at most
-		// half per round, so that one unusually fast round has little effect.
-		if streamCount := s.syncStreamsWithWaiters(); streamCount > 0 {
-			delay = max(delay/2, time.Since(start)/groupCommitDelayDivisor*time.Duration(min(streamCount, maxGroupCommitDelayFactor)))
-			delay = min(delay, maxGroupCommitDelay)
-		}
-	}
-}
-
-// waitForMorePubAcks returns when no more PubAcks are expected, or after maxDelay.
-func (s *Syncer) waitForMorePubAcks(maxDelay time.Duration) {
-	for start := time.Now(); ; {
-		runtime.Gosched() // Let publishers run first, so that their messages can join the coming round of syncs.
-		remainingDelay := maxDelay - time.Since(start)
-		if remainingDelay <= 0 || !s.expectsMorePubAcks() {
-			return
-		}
-		select {
-		case <-s.wake:
-		case <-time.After(remainingDelay):
-		}
-	}
-}
-
-// syncStreamsWithWaiters syncs the streams that have waiters, calls the waiters, and returns the number of streams.
-func (s *Syncer) syncStreamsWithWaiters() int {
-	s.mu.Lock()
-	waiters := make(map[*trackedStream][]func(error), len(s.waitersByStream))
-	for name, done := range s.waitersByStream {
-		st := s.trackStream(globalAccountStreamsDir + name)
-		waiters[st], st.lastRequestedSyncAt = done, time.Now()
-	}
-	clear(s.waitersByStream)
-	s.isRoundDue = false
-	s.mu.Unlock()
-	errs := make(map[*trackedStream]error, len(waiters))
-	streams := slices.Collect(maps.Keys(waiters))
-	if len(streams) > 1 {
-		for batch := range slices.Chunk(streams, maxParallelSyncs) {
-			for _, st := range s.syncNewestBlocks(batch) {
-				errs[st] = s.Err()
-			}
-		}
-	}
-	unsyncedStreams := slices.DeleteFunc(streams, func(st *trackedStream) bool {
-		_, isSynced := errs[st]
-		return isSynced
-	})
-	for i, err := range syncAll(unsyncedStreams, maxParallelSyncs, s.syncAwaitedStream) {
-		errs[unsyncedStreams[i]] = err
-	}
-	journalErr := s.commitJournal()
-	for st, err := range errs {
-		for _, done := range waiters[st] {
-			done(cmp.Or(err, journalErr))
-		}
-	}
-	return len(waiters)
-}
-
-// syncNewestBlocks adds the tail of each stream's newest block file to the journal, and syncs the blocks that it does
-// not take in one batch. It returns the streams that need no further sync, because only that file had changed.
-func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*trackedStream) {
-	var (
-		changedStreams []*trackedStream
-		blockInfos     []os.FileInfo
-		paths          []string
-	)
-	s.checkpointMu.RLock()
-	defer s.checkpointMu.RUnlock()
-	for _, st := range streams {
-		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
-		defer st.mu.Unlock()
-		switch blockInfo := st.statNewestBlockIfChanged(); {
-		case blockInfo == nil:
-		case st.blockDir.addTailToJournal(blockInfo):
-			if st.isFileListUnchanged() && !st.blockDir.hasOutgrownSpares() {
-				syncedStreams = append(syncedStreams, st)
-			}
-		default:
-			changedStreams, blockInfos, paths = append(changedStreams, st), append(blockInfos, blockInfo), append(paths, st.blockDir.filePath(blockInfo.Name()))
-		}
-	}
-	if len(paths) == 0 {
-		return syncedStreams
-	}
-	s.asyncSyncer.submitSyncs(paths, false)
-	onlyBlockChanged := make([]bool, len(changedStreams))
-	// While the kernel syncs the blocks, check whether files were added, replaced or removed in each stream.
-	for i, st := range changedStreams {
-		onlyBlockChanged[i] = st.isFileListUnchanged()
-	}
-	syncedIndexes, err := s.asyncSyncer.awaitSyncs()
-	if err != nil {
-		s.RecordFailure(err)
-	}
-	for _, i := range syncedIndexes {
-		st := changedStreams[i]
-		st.blockDir.infoAtLastSync[blockInfos[i].Name()] = blockInfos[i]
-		if onlyBlockChanged[i] && !st.blockDir.hasOutgrownSpares() {
-			syncedStreams = append(syncedStreams, st)
-		}
-	}
-	return syncedStreams
 }
 
 // syncAll calls syncStream for each stream, with at most maxParallel calls at a time, and returns the result of each
@@ -312,11 +198,9 @@ func syncAll(streams []*trackedStream, maxParallel int, syncStream func(*tracked
 	return errs
 }
 
-// sync flushes the stream's changed files to disk, except for what commitJournal will. If includeConsumerState is set,
+// sync flushes the stream's changed files to disk, except for what the journal has. If includeConsumerState is set,
 // it also flushes consumer state. It returns errFilesNotFound if the stream has no directory or no block.
 func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
-	s.checkpointMu.RLock()
-	defer s.checkpointMu.RUnlock()
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if err := s.Err(); err != nil {
@@ -345,13 +229,9 @@ func (s *Syncer) Stop() error {
 	s.backgroundMu.Lock()
 	defer s.backgroundMu.Unlock()
 	defer s.watcher.close()
-	if err := errors.Join(s.journal.close(), s.listStreams()); err != nil {
-		return err
-	}
+	err := s.listStreams()
 	// The watcher does not cover consumer state, so the idle streams are included.
 	streams := s.selectStreams(func(*trackedStream) bool { return true })
-	if err := errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, true) })...); err != nil {
-		return err
-	}
-	return cmp.Or(s.syncRemovals(), s.Err())
+	errs := syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, true) })
+	return cmp.Or(errors.Join(err, errors.Join(errs...), s.syncRemovals(), s.journal.close()), s.Err())
 }

@@ -2,6 +2,8 @@ package natsfields
 
 import (
 	"context"
+	"maps"
+	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -62,4 +64,82 @@ func StopSavingPosition(srv *server.Server, streamName, consumerName string) {
 	positionMu.in(position).Lock()
 	defer positionMu.in(position).Unlock()
 	*positionRequests.in(position) = nil
+}
+
+// Position is the store in which a consumer keeps its position on disk. Its methods are safe for concurrent use.
+type Position struct {
+	Stream, Consumer string
+	store            server.ConsumerStore
+	files            *consumerFileStore
+}
+
+// Positions returns the positions of the consumers in the global account whose names start with prefix. It leaves out
+// those that are locked.
+func Positions(srv *server.Server, prefix string) (positions []Position) {
+	var streams map[string]*stream
+	visitStreams(srv.GlobalAccount(), func(all map[string]*stream) { streams = maps.Clone(all) })
+	for streamName, s := range streams {
+		if !streamMu.in(s).TryRLock() {
+			continue
+		}
+		for name, c := range *streamConsumers.in(s) {
+			if !strings.HasPrefix(name, prefix) || !consumerMu.in(c).TryRLock() {
+				continue
+			}
+			store := *consumerStore.in(c)
+			consumerMu.in(c).RUnlock()
+			if files := as[consumerFileStore](store); files != nil {
+				positions = append(positions, Position{streamName, name, store, files})
+			}
+		}
+		streamMu.in(s).RUnlock()
+	}
+	return positions
+}
+
+// IsEncrypted reports whether the files of the consumer are encrypted.
+func (p Position) IsEncrypted() bool {
+	positionMu.in(p.files).Lock()
+	defer positionMu.in(p.files).Unlock()
+	return *positionCipher.in(p.files) != nil
+}
+
+// StopWriting makes the store report its changes to TakeChange instead of writing them. It still writes its file when
+// it is reset or stopped.
+func (p Position) StopWriting() {
+	positionMu.in(p.files).Lock()
+	defer positionMu.in(p.files).Unlock()
+	*positionRequests.in(p.files) = make(chan struct{}, 1)
+}
+
+// PositionChange is the result of TakeChange.
+type PositionChange struct {
+	// Content is what the file should hold. It is nil unless that has changed since the last call.
+	Content []byte
+	// IsSaved is true if the store has written the file itself, or is closed.
+	IsSaved, IsClosed bool
+}
+
+// TakeChange returns what has happened to a position since the last call. StopWriting must have been called.
+func (p Position) TakeChange() (change PositionChange) {
+	positionMu.in(p.files).Lock()
+	requests := *positionRequests.in(p.files)
+	change.IsClosed = *positionStopped.in(p.files) == nil
+	change.IsSaved = change.IsClosed || !*positionIsDirty.in(p.files)
+	positionMu.in(p.files).Unlock()
+	select {
+	case <-requests:
+		change.Content, _ = p.store.EncodedState() // It fails only if the store is closed, which a later call reports.
+	default:
+	}
+	return change
+}
+
+// MarkSaved tells the store that the caller has written the last result of TakeChange to the file.
+func (p Position) MarkSaved() {
+	positionMu.in(p.files).Lock()
+	defer positionMu.in(p.files).Unlock()
+	if len(*positionRequests.in(p.files)) == 0 {
+		*positionIsDirty.in(p.files) = false
+	}
 }

@@ -1,6 +1,7 @@
 package natsfields
 
 import (
+	"crypto/cipher"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,6 +57,8 @@ var (
 
 	positionMu       = declare[consumerFileStore, sync.Mutex]("mu")
 	positionRequests = declare[consumerFileStore, chan struct{}]("fch")
+	positionIsDirty  = declare[consumerFileStore, bool]("dirty")
+	positionCipher   = declare[consumerFileStore, cipher.AEAD]("aek")
 	positionStopped  = declare[consumerFileStore, chan struct{}]("qch")
 )
 

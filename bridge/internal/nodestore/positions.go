@@ -5,6 +5,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
@@ -34,4 +37,35 @@ func RestorePositions(dir string, log *slog.Logger) (err error) {
 		}
 	}
 	return err
+}
+
+// Position is the content of o.dat for the consumer that was created at CreatedAt.
+type Position struct {
+	Stream, Consumer string
+	CreatedAt        time.Time
+	Content          []byte
+}
+
+// ConsumerCreationTime returns when a consumer in the data directory dir was created, or false if that cannot be read.
+func ConsumerCreationTime(dir, stream, consumer string) (_ time.Time, isKnown bool) {
+	var description struct{ Created time.Time }
+	isKnown = readDescription(filepath.Join(streamPath(dir, stream), "obs", consumer), &description)
+	return description.Created, isKnown
+}
+
+// WritePositions durably replaces the positions of those consumers in the data directory dir that still exist. The
+// server must not be writing them.
+func WritePositions(dir string, positions []Position) error {
+	const maxParallelWrites = 64 // They share the commits of the file system's journal.
+	var writes errgroup.Group
+	writes.SetLimit(maxParallelWrites)
+	for _, p := range positions {
+		writes.Go(func() error {
+			if createdAt, _ := ConsumerCreationTime(dir, p.Stream, p.Consumer); !createdAt.Equal(p.CreatedAt) {
+				return nil
+			}
+			return fsync.WriteFile(filepath.Join(streamPath(dir, p.Stream), "obs", p.Consumer, "o.dat"), p.Content)
+		})
+	}
+	return writes.Wait()
 }

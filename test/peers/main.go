@@ -113,10 +113,17 @@ var brokers = slices.Concat(natstompBrokers, []broker{
 	}},
 })
 
+// syncingBrokers are the brokers that sync a message before they confirm it.
+var syncingBrokers = slices.DeleteFunc(slices.Clone(brokers), func(b broker) bool { return b.name == rabbitMQ })
+
 func startNatstomp(binary, dir string) (runningBroker, error) {
+	configFile := filepath.Join(dir, "exchange.yaml")
+	if err := os.WriteFile(configFile, []byte(natstompExchangeConfig), 0o600); err != nil {
+		return runningBroker{}, err
+	}
 	// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more connections
 	// than the default limit allows.
-	s, err := testserver.LaunchBinary(binary, dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
+	s, err := testserver.LaunchBinary(binary, dir, "--config", configFile, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
 	return runningBroker{tcpAddress: s.TCPAddr, webSocketURL: s.WebSocketURL, stop: s.Stop, hasSelectorsAndGroups: true, process: natstompProcess{s}}, err
 }
 

@@ -22,7 +22,17 @@ var queueStages = []stage{
 	{brokers, comparedQueueWorkloads("local disk"), 0, true},
 	{natstompBrokers, natstompQueueWorkloads("slow disk"), 1, true},
 	{natstompBrokers, natstompQueueWorkloads("local disk"), 0, true},
+	// Within each of these stages, a load leaves at most a few idle queues that the later ones do not use.
+	{syncingBrokers, busyQueueWorkloads(), 1, true},
+	{syncingBrokers, fanOutWorkloads(), 1, true},
+	{syncingBrokers, lightQueueWorkloads(), 1, true},
 }
+
+// The rows that exist only for the slow disk have their own prefix, so that -only can select them, and larger bodies.
+const (
+	slowDiskRowPrefix = "Slow disk, "
+	slowDiskBodySize  = 1 << 10
+)
 
 var manyQueues = queueLoad{queueCount: 200, pairCount: 200, bodySize: bodySize}
 
@@ -36,9 +46,47 @@ func comparedQueueWorkloads(disk string) []workload {
 
 func natstompQueueWorkloads(disk string) []workload {
 	confirmed := manyQueues
-	confirmed.confirmsAcks = true
+	confirmed.acks = confirmedAcks
 	quiet := queueLoad{queueCount: 1000, pairCount: 1000, bodySize: bodySize, interval: 3 * time.Second, isPeriodic: true}
 	return slices.Concat(confirmed.rows("Confirmed acks, "+disk), quiet.rows("1,000 quiet queues, "+disk))
+}
+
+func busyQueueWorkloads() []workload {
+	confirmed := queueLoad{queueCount: 200, pairCount: 200, bodySize: slowDiskBodySize, acks: confirmedAcks}
+	transacted := queueLoad{queueCount: 200, pairCount: 200, bodySize: slowDiskBodySize, acks: transactedAcks}
+	large := queueLoad{queueCount: 200, pairCount: 200, bodySize: 16 << 10}
+	thousand := queueLoad{queueCount: 1000, pairCount: 1000, bodySize: slowDiskBodySize}
+	return slices.Concat(
+		confirmed.rows(slowDiskRowPrefix+"confirmed acks"),
+		transacted.rows(slowDiskRowPrefix+"transacted consumers"),
+		large.rows(slowDiskRowPrefix+"16 KiB"),
+		thousand.rows(slowDiskRowPrefix+"1,000 busy queues"),
+	)
+}
+
+func fanOutWorkloads() []workload {
+	exchange := queueLoad{
+		namePrefix: "fan-", routing: throughExchange, queueCount: 1, pairCount: 1, bodySize: slowDiskBodySize, maxInFlight: 100,
+	}
+	durables := queueLoad{routing: toDurableSubscriptions, queueCount: 100, pairCount: 100, bodySize: slowDiskBodySize}
+	return slices.Concat(
+		exchange.rows(slowDiskRowPrefix+"exchange to 3 queues"),
+		durables.atRate(600).rows(slowDiskRowPrefix+"300 durable subscriptions, 600/s"),
+		lightLoadBeside(&durables).rows(slowDiskRowPrefix+"light load beside durable subscriptions"),
+	)
+}
+
+func lightQueueWorkloads() []workload {
+	large := queueLoad{queueCount: 200, pairCount: 200, bodySize: 64 << 10}
+	return slices.Concat(
+		lightLoadBeside(nil).rows(slowDiskRowPrefix+"light load alone"),
+		lightLoadBeside(&large).rows(slowDiskRowPrefix+"light load beside 64 KiB"),
+	)
+}
+
+// lightLoadBeside returns a load that needs little of the CPU and the disk. heavy may be nil.
+func lightLoadBeside(heavy *queueLoad) queueLoad {
+	return queueLoad{namePrefix: "light-", queueCount: 50, pairCount: 50, bodySize: slowDiskBodySize, heavyLoad: heavy}.atRate(200)
 }
 
 // atRate returns l with a fixed number of messages a second for all senders together.
@@ -75,7 +123,11 @@ func (l queueLoad) rowsOf(name string, run runFunc[queueResult]) []workload {
 	if l.interval == 0 {
 		return []workload{row("rate", "messages/s"), row("writes", perMessage)}
 	}
-	return []workload{row("p50", milliseconds), row("p99", milliseconds), row("writes", perMessage)}
+	rows := []workload{row("p50", milliseconds), row("p99", milliseconds), row("writes", perMessage)}
+	if l.heavyLoad != nil { // A broker could keep the latency low by starving the heavy load.
+		rows = append(rows, row("heavy rate", "messages/s"))
+	}
+	return rows
 }
 
 // warmUpManyQueues is like warmUpActiveMQ, with the load of this comparison.

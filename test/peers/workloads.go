@@ -191,13 +191,13 @@ func runConnectionCycles(ctx context.Context, b runningBroker, duration time.Dur
 	return float64(cycleCount) / time.Since(start).Seconds(), nil
 }
 
-// connect logs in over TCP, and returns the connection and the broker's CONNECTED frame.
-func connect(b runningBroker) (*stompclient.Conn, stompclient.Frame, error) {
+// connect logs in over TCP with the given extra headers, and returns the connection and the broker's CONNECTED frame.
+func connect(b runningBroker, headerPairs ...string) (*stompclient.Conn, stompclient.Frame, error) {
 	conn, err := stompclient.Dial(b.tcpAddress)
 	if err != nil {
 		return nil, stompclient.Frame{}, err
 	}
-	connected, err := logIn(conn)
+	connected, err := logIn(conn, headerPairs...)
 	if err != nil {
 		return nil, connected, errors.Join(err, conn.Close())
 	}
@@ -205,8 +205,8 @@ func connect(b runningBroker) (*stompclient.Conn, stompclient.Frame, error) {
 }
 
 // logIn sends CONNECT as guest, and returns the broker's CONNECTED frame.
-func logIn(conn *stompclient.Conn) (stompclient.Frame, error) {
-	return conn.Connect("1.2", "host", "/", "login", "guest", "passcode", "guest")
+func logIn(conn *stompclient.Conn, headerPairs ...string) (stompclient.Frame, error) {
+	return conn.Connect("1.2", append([]string{"host", "/", "login", "guest", "passcode", "guest"}, headerPairs...)...)
 }
 
 // queryVersion returns the version that the broker reports in the server header, such as "RabbitMQ/4.2.5".

@@ -123,6 +123,12 @@ func (d *disk) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	return 0
 }
 
+// timeOfCut returns the latest time at which the power can fail after cutPoint operations. The disk stays as it is
+// until its next operation.
+func (d *disk) timeOfCut(cutPoint uint64) time.Time {
+	return d.log[min(int(cutPoint), len(d.log)-1)].time
+}
+
 // blockSize is the number of bytes that the disk writes atomically.
 const blockSize = 4096
 

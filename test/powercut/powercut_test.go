@@ -47,9 +47,9 @@ type serverOnSimulatedDisk struct {
 	mountedAtDiskOp uint64 // number of disk operations before the server started
 }
 
-// startServerOnSimulatedDisk creates a file system on a simulated disk and starts natstomp on it. It skips the test
-// unless -cuts is set.
-func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *serverOnSimulatedDisk {
+// startServerOnSimulatedDisk creates a file system on a simulated disk and starts natstomp on it, with args as
+// more flags. It skips the test unless -cuts is set.
+func startServerOnSimulatedDisk(t *testing.T, fsType, durability string, args ...string) *serverOnSimulatedDisk {
 	t.Helper()
 	if *powerCutCount == 0 {
 		t.Skip("make powercut runs this")
@@ -58,7 +58,7 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 	fuseDir := t.TempDir()
 	d := newDisk(t, fuseDir, 400<<20)
 	rig.NewFileSystem(t, fsType, filepath.Join(fuseDir, "disk"))
-	return startServerOnDisk(t, d, fuseDir, durability)
+	return startServerOnDisk(t, d, fuseDir, durability, args...)
 }
 
 // isEncrypted reports whether the name of the test asks for an encryption key.
@@ -74,11 +74,11 @@ func launch(t *testing.T, dir string, args ...string) (*testserver.Server, error
 }
 
 // startServerOnDisk mounts the file system on d, which newDisk has created in fuseDir, and starts natstomp on it.
-func startServerOnDisk(t *testing.T, d *disk, fuseDir, durability string) *serverOnSimulatedDisk {
+func startServerOnDisk(t *testing.T, d *disk, fuseDir, durability string, args ...string) *serverOnSimulatedDisk {
 	t.Helper()
 	dir, unmount := rig.Mount(t, filepath.Join(fuseDir, "disk"))
 	mountedAtDiskOp := d.opCount.Load()
-	srv, err := launch(t, dir, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)
+	srv, err := launch(t, dir, append(args, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)...)
 	if err != nil {
 		unmount()
 		t.Fatal(err)
@@ -300,8 +300,7 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 
 // mustSurvive reports whether a message that was confirmed before cutPoint is too old to be lost.
 func (l *workload) mustSurvive(h messageHistory, cutPoint uint64) bool {
-	// The disk stays as it is until its next operation.
-	return l.disk.log[min(int(cutPoint), len(l.disk.log)-1)].time.Sub(h.receiptTime) >= l.allowedLossPeriod
+	return l.disk.timeOfCut(cutPoint).Sub(h.receiptTime) >= l.allowedLossPeriod
 }
 
 // readQueue reads all messages of a queue and adds the lost and the redelivered messages to the counts in r.

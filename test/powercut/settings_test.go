@@ -124,7 +124,7 @@ func (l *workload) changeSettings() error {
 			err = errors.Join(err, c.Confirm(f, poll.Timeout))
 		}
 		r.backlog = messageHistory{receiptedAtDiskOp: l.disk.opCount.Load(), receiptTime: time.Now()}
-		err = errors.Join(err, c.Close(), l.callAdminAPI(http.MethodPatch, "queues/"+roundName(i), `{"max_length": "1000"}`))
+		err = errors.Join(err, c.Close(), callAdminAPI(l.srv, http.MethodPatch, "queues/"+roundName(i), `{"max_length": "1000"}`))
 		if err = errors.Join(err, l.pauseAndResume()); err != nil {
 			return err
 		}
@@ -144,11 +144,11 @@ func (l *workload) pauseAndResume() error {
 	defer c.Close()
 	const name = "Consumer.a.VirtualTopic.paused"
 	return errors.Join(c.Confirm(rig.Subscribe("s", "/queue/"+name), poll.Timeout),
-		l.callAdminAPI(http.MethodPost, "queues/"+name+"/pause", ""), l.callAdminAPI(http.MethodPost, "queues/"+name+"/resume", ""))
+		callAdminAPI(l.srv, http.MethodPost, "queues/"+name+"/pause", ""), callAdminAPI(l.srv, http.MethodPost, "queues/"+name+"/resume", ""))
 }
 
-func (l *workload) callAdminAPI(method, path, body string) error {
-	request, err := http.NewRequest(method, "http://"+l.srv.AdminAddr+"/api/v1/"+path, strings.NewReader(body))
+func callAdminAPI(srv *testserver.Server, method, path, body string) error {
+	request, err := http.NewRequest(method, "http://"+srv.AdminAddr+"/api/v1/"+path, strings.NewReader(body))
 	if err != nil {
 		return err
 	}

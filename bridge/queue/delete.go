@@ -184,7 +184,7 @@ func (m *Manager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool)
 	case m.usageTracker.isInUse(q.stream, onlyIfEmpty, shortUsageResponseTimeout):
 		err = ErrInUse
 	case onlyIfEmpty || m.holdsDeadLetters(ctx, q):
-		err = m.usageTracker.removeSubjectIfEmpty(ctx, q.stream)
+		err = m.ensureStaysEmpty(ctx, q)
 	}
 	if err != nil {
 		return unlock, err

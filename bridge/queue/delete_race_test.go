@@ -3,20 +3,28 @@ package queue_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // closedStreamErrors are the responses to CreateConsumer at different stages of a deletion.
@@ -192,4 +200,81 @@ func TestReplacedConsumerFlagsLatestMessage(t *testing.T) {
 			t.Errorf("got %q, want a redelivery", got)
 		}
 	})
+}
+
+// deletionHook calls a function before each deletion of a stream.
+type deletionHook struct {
+	consumerLookupHook
+	before func()
+}
+
+func (js *deletionHook) DeleteStream(ctx context.Context, name string) error {
+	js.before()
+	return js.JetStream.DeleteStream(ctx, name)
+}
+
+// TestDeletionSparesLateMessages checks that a message that arrives after the first check keeps an empty queue from
+// being deleted. It also checks that the queue stops accepting messages before the deletion, unless the embedded server
+// has no port through which one could arrive.
+func TestDeletionSparesLateMessages(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, listen, configFile string
+		hasPort                  bool
+	}{
+		{"no port", "off", "", false},
+		{"direct port", "127.0.0.1:0", "", true},
+		{"WebSocket port", "off", `websocket { host: "127.0.0.1", port: -1, no_tls: true }`, true},
+		{"MQTT port", "off", `server_name: test, mqtt { host: "127.0.0.1", port: -1 }`, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			var js deletionHook
+			b := startEmbedded(t, tt.listen, tt.configFile)
+			nc, _ := natstest.Connect(t, "", nats.InProcessServer(b.EmbeddedServer()))
+			node := bridgetest.StartBridge(t, nc, b, func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, &js })
+			js.before = func() {
+				if _, err := js.StreamNameBySubject(t.Context(), "stomp.queue.empty"); (err != nil) != tt.hasPort {
+					t.Errorf("looking up the queue's subject just before the deletion: got the error %v", err)
+				}
+			}
+			late, empty := node.Route("/queue/late", router.Subscribe), node.Route("/queue/empty", router.Subscribe)
+			if err := errors.Join(node.Queues.Ensure(late, ""), node.Queues.Ensure(empty, ""), node.Queues.Delete(empty)); err != nil {
+				t.Fatal(err)
+			}
+			js.next.Store(new(func() { node.MustSend("/queue/late", "1") }))
+			if err := node.Queues.Delete(late); !errors.Is(err, queue.ErrInUse) {
+				t.Fatalf("got %v, want %v", err, queue.ErrInUse)
+			}
+			consumer := bridgetest.NewConsumer(1)
+			defer node.AckAllAndStop(node.Subscribe("/queue/late", consumer), consumer)
+			if _, body := consumer.NextMessage(t); body != "1" {
+				t.Errorf("got %q, want the late message", body)
+			}
+		})
+	}
+}
+
+// startEmbedded starts the embedded server of a single node. configFile is the text of its configuration file.
+func startEmbedded(t *testing.T, listen, configFile string) *broker.Broker {
+	t.Helper()
+	cfg := config.DefaultNATS()
+	cfg.Embedded.StoreDir = natstest.StoreDir(t)
+	cfg.Embedded.Listen = listen
+	if configFile != "" {
+		cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "nats.conf")
+		if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte(configFile), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 2 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := b.Stop(poll.Timeout, broker.DeliveryWatermarks{}); err != nil {
+			t.Error(err)
+		}
+	})
+	return b
 }

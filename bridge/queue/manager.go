@@ -60,6 +60,7 @@ type Manager struct {
 	table                *table
 	usageTracker         *usageTracker
 	missing              missingQueues
+	isOnlyPublisher      bool               // only this node can store messages in the queues
 	creationSingleflight singleflight.Group // merges concurrent attempts to create the same queue
 	totalBytes           atomic.Int64       // the size of all queues; measured only if Config.MaxTotalBytes is set
 
@@ -107,7 +108,7 @@ type queue struct {
 // New returns a Manager. Call Start before using it.
 func New(cfg Config) *Manager {
 	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
-	m := &Manager{cfg: cfg}
+	m := &Manager{cfg: cfg, isOnlyPublisher: isOnlyPublisher(cfg.Broker)}
 	m.ctx, m.stopLoops = context.WithCancel(cfg.Streams.Lifetime())
 	m.table = newTable(&m.cfg, m.evictQueue)
 	m.usageTracker = newUsageTracker(&m.cfg, m.registerDiscovered, m.handleUseByOtherNode, m.handleDeletionByOtherNode)

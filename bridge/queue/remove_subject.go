@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -18,6 +19,30 @@ const subjectRemovalDelay = 100 * time.Millisecond
 
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
 var ErrInUse = errors.New("queue is in use or not empty")
+
+// isOnlyPublisher reports whether b's server has no other node and no port for native clients.
+func isOnlyPublisher(b *broker.Broker) bool {
+	srv := b.EmbeddedServer()
+	if srv == nil || b.IsShared() || b.NativeClientAddress() != "" {
+		return false
+	}
+	state, err := srv.Varz(nil)
+	return err == nil && state.MQTT.Port == 0 && state.Websocket.Port == 0
+}
+
+// ensureStaysEmpty returns nil if the queue is empty and cannot get another message. The queue must be locked for
+// deletion, and its PublishWindow closed and drained.
+func (m *Manager) ensureStaysEmpty(ctx context.Context, q *queue) error {
+	// Removing the subject takes several synchronous writes and a pause, and is needed only against other publishers.
+	if !m.isOnlyPublisher {
+		return m.usageTracker.removeSubjectIfEmpty(ctx, q.stream)
+	}
+	info, err := m.cfg.Streams.StreamInfo(ctx, q.stream.Name)
+	if err == nil && info.State.Msgs > 0 {
+		return ErrInUse
+	}
+	return err
+}
 
 // removeSubjectIfEmpty stops an empty queue from accepting messages, by removing the queue's subject from its stream.
 // The queue must be locked for deletion.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/natsfields"
 )
 
@@ -55,11 +56,20 @@ func blockBudget(memoryLimit int64) int64 {
 	return cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)
 }
 
+// equalShare returns the budget divided by the number of stores with a backlog.
+func (z *blockSizer) equalShare() int64 { return z.budget / max(z.backlogCount.Load(), 1) }
+
 // blockSize returns the block size for a store that holds contentBytes. The store gets an equal share of the budget, or
 // a share in proportion to its content if that is more. The result is one of nats-server's buffer sizes.
+//
+// A store whose consumers keep up has a single block, so it may have twice its share. Its blocks stay small enough for
+// the journal to take them whole, and most are deleted before they reach the disk.
 func (z *blockSizer) blockSize(contentBytes int64) uint64 {
 	proportion := float64(contentBytes) / float64(max(z.totalBytes.Load(), 1))
-	share := max(z.budget/max(z.backlogCount.Load(), 1), int64(float64(z.budget)*proportion), contentBytes/blockCountDivisor)
+	share := max(z.equalShare(), int64(float64(z.budget)*proportion), contentBytes/blockCountDivisor)
+	if contentBytes < minBlockBytes {
+		share = min(2*share, fsync.MaxSmallBlockBytes)
+	}
 	for _, size := range [...]int64{server.FileStoreMaxBlkSize, 4 << 20, 1 << 20} {
 		if share >= size {
 			return uint64(size)

@@ -23,9 +23,12 @@ func TestBlockSize(t *testing.T) {
 		otherCount, otherBytes, content int64
 		want                            uint64
 	}{
-		{"only queue", 0, 0, 1000, 8 << 20},
-		{"beside short queues", 2000, 1000, 1000, 8 << 20},
-		{"beside one deep queue", 1, 1e9, 1000, 8 << 20},
+		{"only queue", 0, 0, 1e6, 8 << 20},
+		{"short queue", 0, 0, 1000, 1 << 20},
+		{"short queue among 90 busy ones", 90, 200e3, 200e3, 1 << 20},
+		{"short queue among 100 busy ones", 100, 200e3, 200e3, 256 << 10},
+		{"beside short queues", 2000, 1000, 1e6, 8 << 20},
+		{"beside one deep queue", 1, 1e9, 1e6, 8 << 20},
 		{"10 backlogs", 9, 6e6, 6e6, 4 << 20},
 		{"40 backlogs", 39, 6e6, 6e6, 1 << 20},
 		{"150 backlogs", 149, 50e6, 50e6, 256 << 10},
@@ -89,7 +92,7 @@ func TestBlockSizeFollowsBacklogs(t *testing.T) {
 		streams[i] = s.create(fmt.Sprint("Q_", i), jetstream.FileStorage)
 	}
 	s.fill("Q_0", 1)
-	sizer := blockSizer{budget: 2 << 20}
+	sizer := blockSizer{budget: 1 << 20}
 	for _, store := range listQueueStores(s.Server) {
 		sizer.manage(store)
 	}

@@ -13,6 +13,9 @@ import (
 // socket.
 const maxReadAheadBytes = 128 << 10
 
+// minUnyieldingReadBytes is the size from which a chunk is worth reading at once.
+const minUnyieldingReadBytes = 4 << 10
+
 // readAheadProvider creates in-process connections to the embedded server that buffer the incoming data. A plain
 // in-process connection is an unbuffered pipe, to which the server writes 512 bytes at a time. Without the buffer, the
 // goroutines that receive messages would wake up for every one or two messages.
@@ -86,10 +89,13 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 		for c.readOffset == len(c.buf) && c.err == nil {
 			c.stateChanged.Wait()
 		}
-		// Let the server's goroutine run and write more, so that this Read returns a larger chunk.
-		c.mu.Unlock()
-		runtime.Gosched()
-		c.mu.Lock()
+		// Let the server's goroutine run and write more, so that this Read returns a larger chunk. On a busy node, a
+		// yield takes so long that large messages would arrive more slowly than they are stored.
+		if len(c.buf)-c.readOffset < minUnyieldingReadBytes {
+			c.mu.Unlock()
+			runtime.Gosched()
+			c.mu.Lock()
+		}
 	}
 	if c.readOffset == len(c.buf) {
 		return 0, c.err

@@ -57,7 +57,7 @@ func (b *Broker) scanStores(ctx context.Context, sizer *blockSizer) {
 			scannedAt = time.Now()
 		}
 		interval := longStoreCountInterval
-		if sizer.blockSize(0) < server.FileStoreMaxBlkSize {
+		if sizer.equalShare() < server.FileStoreMaxBlkSize {
 			interval = shortStoreCountInterval
 		}
 		awaitTick(ctx, time.After(interval))

@@ -70,11 +70,10 @@ type OrderedReader struct {
 	isResumingLastPerChannel bool
 	subscribedAt             time.Time // when the reader started, by the server's clock
 	isReadingBacklog         bool      // a backlog of old messages is being read, one page at a time
-	encodeBuf                []byte
-	numDelivered             int    // number of messages delivered
-	noMessagesLeft           bool   // all messages that were stored when the replay started have been read
-	endFrameDelivered        bool   // the final MESSAGE frame, with browser:end, has been delivered
-	consumerSeqAtLastTick    uint64 // consumerSeq at the previous call of tick
+	numDelivered             int       // number of messages delivered
+	noMessagesLeft           bool      // all messages that were stored when the replay started have been read
+	endFrameDelivered        bool      // the final MESSAGE frame, with browser:end, has been delivered
+	consumerSeqAtLastTick    uint64    // consumerSeq at the previous call of tick
 }
 
 // Read starts an OrderedReader for the subjects in filterSubjects, from startPosition until stopCondition is met. It
@@ -190,12 +189,11 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer()
 		return false
 	}
-	o.encodeBuf = message.AppendFrameTail(o.encodeBuf[:0], &o.deliveryOpts, destination, m, &meta)
-	ok = o.receiver.DeliverStored(o.encodeBuf, info.Sequence <= o.lastSeqAtStart)
+	frameTail := frameTails.Get().(*[]byte)
+	*frameTail = message.AppendFrameTail((*frameTail)[:0], &o.deliveryOpts, destination, m, &meta)
+	ok = o.receiver.DeliverStored(*frameTail, info.Sequence <= o.lastSeqAtStart)
+	frameTails.Put(frameTail)
 	o.numDelivered++
-	if cap(o.encodeBuf) > message.MinSharedBodySize {
-		o.encodeBuf = nil
-	}
 	return ok
 }
 

@@ -173,7 +173,6 @@ type Subscription struct {
 	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
 	// requeueDeliveriesAfterStop.
 	lastProgressReportAt time.Time
-	encodeBuf            []byte
 	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
 	// receiverFull is true from when the receiver refuses a message, because it is full or closed, until the requeue.
 	// Meanwhile, later messages are not offered to the receiver either, because they would overtake the refused one.
@@ -430,13 +429,14 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		}
 		return true
 	}
-	s.encodeBuf = message.AppendFrameTail(s.encodeBuf[:0], &s.DeliveryOptions, destination, m, &meta)
-	isAccepted := isEvaluated && !s.receiverFull && !s.isReceiverFull(s.receiver) && s.receiver.DeliverQueue(s.encodeBuf, d)
-	if cap(s.encodeBuf) > message.MinSharedBodySize {
-		s.encodeBuf = nil
-	}
-	return isAccepted
+	frameTail := frameTails.Get().(*[]byte)
+	defer frameTails.Put(frameTail)
+	*frameTail = message.AppendFrameTail((*frameTail)[:0], &s.DeliveryOptions, destination, m, &meta)
+	return isEvaluated && !s.receiverFull && !s.isReceiverFull(s.receiver) && s.receiver.DeliverQueue(*frameTail, d)
 }
+
+// frameTails holds buffers of type *[]byte, so that a large message needs no new one and an idle subscription none.
+var frameTails = sync.Pool{New: func() any { return new([]byte) }}
 
 // detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in
 // Stats.ExpiredMessages. The check is needed because JetStream can deliver expired messages shortly after the server

@@ -45,7 +45,7 @@ func (c *checkpoint) finish() {
 // chooseFile makes sure that the active file takes r, and runs the checkpoint of the spare when that is needed soon.
 // The caller holds j.writeMu.
 func (j *journal) chooseFile(r *round) {
-	room := j.active.roomAfter(*r.batch, j.MayGrow)
+	room := j.active.roomAfter(r.batch, j.MayGrow)
 	if room < 0 {
 		j.switchFiles(r.number)
 		j.addNotes(r, true)

@@ -142,7 +142,7 @@ func (d *trackedDir) addTailToJournal(info os.FileInfo) (isTaken bool) {
 	id := d.newestFileID
 	maxBytes := int64(maxTailBytes)
 	if d.hasSpares { // The consumers keep up, so the block will probably be deleted before a checkpoint writes it.
-		maxBytes = maxSmallBlockBytes
+		maxBytes = MaxSmallBlockBytes
 	}
 	switch {
 	case d.journal == nil:

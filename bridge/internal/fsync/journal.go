@@ -78,11 +78,12 @@ type journal struct {
 	// record an error before they unlock, because the kernel reports it only to one of them. Lock it after any stream.
 	syncsMu sync.RWMutex
 
-	// writeMu is held while a round is written, and guards the four fields below. Lock it before mu.
+	// writeMu is held while a round is written, and guards the five fields below. Lock it before mu.
 	writeMu       sync.Mutex
 	active, spare *journalFile
 	checkpoint    checkpoint
 	dirSyncer     asyncSyncer
+	spareBuffer   []byte
 
 	mu      sync.Mutex
 	next    *round                   // guarded by mu; the round that takes tails
@@ -98,35 +99,32 @@ type journaledFile struct {
 // round is one write of the journal. journal.mu guards it until its writer has replaced journal.next.
 type round struct {
 	number       uint64
-	batch        *[]byte  // the room for a header, and the tails
+	batch        []byte   // the room for a header, and the tails
 	newBlockDirs []string // must be synced for the names of the new blocks
 	hasWriter    bool
 	done         chan struct{}
 }
 
-var batchPool = sync.Pool{New: func() any { return new(make([]byte, batchHeaderBytes)) }}
-
-func newRound(number uint64) *round {
-	batch, _ := batchPool.Get().(*[]byte)
-	*batch = (*batch)[:batchHeaderBytes]
-	return &round{number: number, batch: batch, done: make(chan struct{})}
+// newRound returns an empty round that reuses buffer, which may be nil.
+func newRound(number uint64, buffer []byte) *round {
+	return &round{number: number, batch: append(buffer[:0], make([]byte, batchHeaderBytes)...), done: make(chan struct{})}
 }
 
 // addTail adds a tail, and returns its data for the caller to fill. path is relative to the "jetstream" directory.
 func (r *round) addTail(path string, id fileID, offset int64, length int) (data []byte) {
-	batch := binary.LittleEndian.AppendUint32(*r.batch, uint32(len(path)))
+	batch := binary.LittleEndian.AppendUint32(r.batch, uint32(len(path)))
 	batch = binary.LittleEndian.AppendUint32(batch, uint32(length))
 	batch = binary.LittleEndian.AppendUint64(batch, uint64(offset))
 	batch = binary.LittleEndian.AppendUint64(batch, id.inode)
 	batch = binary.LittleEndian.AppendUint64(batch, uint64(id.createdAt))
 	batch = append(batch, path...)
-	*r.batch = slices.Grow(batch, length)[:len(batch)+length]
-	return (*r.batch)[len(batch):]
+	r.batch = slices.Grow(batch, length)[:len(batch)+length]
+	return r.batch[len(batch):]
 }
 
 // newJournal returns the closed journal of dir, the "jetstream" directory.
 func newJournal(dir string, failure *Failure) *journal {
-	return &journal{Failure: failure, dir: dir, next: newRound(1), entries: make(map[string]journaledFile)}
+	return &journal{Failure: failure, dir: dir, next: newRound(1, nil), entries: make(map[string]journaledFile)}
 }
 
 // open creates both files. It returns errors.ErrUnsupported if a file cannot be told from earlier ones of its name.
@@ -189,14 +187,14 @@ func (j *journal) addNewBlock(path string, id fileID, size int64) bool {
 
 // copyTail adds the bytes of a block from offset to end, and reports whether it did. The caller holds j.mu.
 func (j *journal) copyTail(path string, id fileID, offset, end int64) bool {
-	batchBytes := len(*j.next.batch)
+	batchBytes := len(j.next.batch)
 	// During a write, a file grows page by page. Such a size may be inside a record, and would make a useless anchor.
 	if !j.isOpen.Load() || id.createdAt == 0 || end%pageBytes == 0 || batchBytes > maxBatchBytes {
 		return false
 	}
 	start := max(offset, 0)
 	if !readFromFile(path, id, j.next.addTail(j.relative(path), id, offset, int(end-start)), start) {
-		*j.next.batch = (*j.next.batch)[:batchBytes]
+		j.next.batch = j.next.batch[:batchBytes]
 		return false
 	}
 	j.track(path, id)
@@ -211,7 +209,7 @@ func (j *journal) addData(path string, id fileID, offset int64, data []byte) *ro
 	switch {
 	case len(data) == 0:
 		j.cancel(path)
-	case len(*j.next.batch) > maxBatchBytes:
+	case len(j.next.batch) > maxBatchBytes:
 		return nil
 	default:
 		copy(j.next.addTail(j.relative(path), id, offset, len(data)), data)
@@ -296,21 +294,29 @@ func (j *journal) writeRound(r *round, shouldYield bool) {
 		runtime.Gosched()
 	}
 	j.mu.Lock()
-	j.next = newRound(r.number + 1)
+	j.next = newRound(r.number+1, j.spareBuffer)
 	j.mu.Unlock()
-	defer batchPool.Put(r.batch)
+	defer func() { j.spareBuffer = reusable(r.batch) }()
 	if !j.isOpen.Load() {
 		j.RecordFailure(ErrStopped)
 		return
 	}
 	j.addNotes(r, false)
-	if len(*r.batch) == batchHeaderBytes || j.Err() != nil {
+	if len(r.batch) == batchHeaderBytes || j.Err() != nil {
 		return
 	}
 	j.chooseFile(r)
 	if j.Err() == nil { // After a failed checkpoint, the file is still needed.
 		_ = j.record(j.writeBatch(r)) // The callers of await report the error.
 	}
+}
+
+// reusable returns the buffer of a written batch, unless it is large and the batch had no tails.
+func reusable(batch []byte) []byte {
+	if len(batch) == batchHeaderBytes && cap(batch) > maxTailBytes {
+		return nil
+	}
+	return batch
 }
 
 // writeBatch writes r, and at the same time syncs the directories of its new blocks. The caller holds j.writeMu.
@@ -322,6 +328,7 @@ func (j *journal) writeBatch(r *round) error {
 	if len(r.newBlockDirs) > 0 {
 		wg.Go(func() { dirErr = j.dirSyncer.syncPaths(r.newBlockDirs) })
 	}
+	r.batch = sealBatch(r.batch, j.active.lapID)
 	err := j.active.writeBatch(r.batch)
 	wg.Wait()
 	return errors.Join(err, dirErr)

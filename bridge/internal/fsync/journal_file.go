@@ -92,11 +92,10 @@ func (f *journalFile) roomAfter(batch []byte, mayGrow func(size int64) bool) int
 	return f.size - end
 }
 
-// writeBatch completes a batch that starts with the room for its header, and puts it on disk.
-func (f *journalFile) writeBatch(batch *[]byte) error {
-	*batch = sealBatch(*batch, f.lapID)
-	err := f.write(*batch, f.offset)
-	f.offset += int64(len(*batch))
+// writeBatch puts the next batch of the lap on disk.
+func (f *journalFile) writeBatch(batch []byte) error {
+	err := f.write(batch, f.offset)
+	f.offset += int64(len(batch))
 	f.batchCount++
 	return err
 }

@@ -329,9 +329,9 @@ func TestCheckpointWaitsForOtherSyncs(t *testing.T) {
 func FuzzParseJournal(f *testing.F) {
 	for _, path := range []string{journaledBlock, "../outside"} {
 		for _, offset := range []int64{100, newBlockOffset, noteOffset} {
-			r := newRound(0)
+			r := newRound(0, nil)
 			r.addTail(path, fileID{}, offset, 50)
-			f.Add((*r.batch)[batchHeaderBytes:], []byte("a lap ID\xff\xff\xff\xff"))
+			f.Add(r.batch[batchHeaderBytes:], []byte("a lap ID\xff\xff\xff\xff"))
 		}
 	}
 	f.Fuzz(func(t *testing.T, tails, rest []byte) {

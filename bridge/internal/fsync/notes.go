@@ -40,11 +40,11 @@ func saveNotes(dir string, notes []Note) error {
 	if len(notes) == 0 {
 		return nil
 	}
-	r := newRound(0)
+	r := newRound(0, nil)
 	for _, n := range notes {
 		r.addNote(n)
 	}
-	return WriteFile(filepath.Join(dir, notesPath), sealBatch(*r.batch, 0))
+	return WriteFile(filepath.Join(dir, notesPath), sealBatch(r.batch, 0))
 }
 
 // readSavedNotes returns the notes of saveNotes. It moves a damaged file to DamagedJournalPath.

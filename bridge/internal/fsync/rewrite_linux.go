@@ -135,7 +135,7 @@ func hasOnlySmallBlocks(d *trackedDir) bool {
 
 func isLargeBlock(path string) bool {
 	info, err := os.Stat(path)
-	return err == nil && info.Size() > maxSmallBlockBytes
+	return err == nil && info.Size() > MaxSmallBlockBytes
 }
 
 // tempFileBlockNumber returns the number of the block that a temporary file would replace, or 0 for other files.

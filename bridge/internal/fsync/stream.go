@@ -26,8 +26,8 @@ const maxConsumerCreationTime = time.Minute
 // QueueStreamPrefix starts the name of each queue's stream.
 const QueueStreamPrefix = "Q_"
 
-// maxSmallBlockBytes is the size up to which the compactionGuard may protect a block with spares.
-const maxSmallBlockBytes = 1 << 20
+// MaxSmallBlockBytes is the size up to which the compactionGuard may protect a block with spares.
+const MaxSmallBlockBytes = 1 << 20
 
 // trackedStream tracks which files of one JetStream stream are on disk.
 type trackedStream struct {
@@ -194,7 +194,7 @@ func (st *trackedStream) syncBlocks() error {
 // hasOutgrownSpares reports whether the newest block was too large for its spares at its last sync.
 func (d *trackedDir) hasOutgrownSpares() bool {
 	info := d.infoAtLastSync[d.fileNames[len(d.fileNames)-1]]
-	return d.hasSpares && info != nil && info.Size() > maxSmallBlockBytes
+	return d.hasSpares && info != nil && info.Size() > MaxSmallBlockBytes
 }
 
 // syncConsumers syncs the files of new consumers. If includeConsumerState is set, it also syncs the ack state of

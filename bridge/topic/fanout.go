@@ -370,7 +370,7 @@ type delivery struct {
 	meta            message.Metadata
 	senderConnID    string
 	expiresAtMillis int64
-	isBufferShared  bool
+	isBufferShared  bool                     // receivers may retain frameTail
 	receiverCount   int                      // the number of receivers so far
 	buffer          *[]byte                  // from encodeBuffers, or nil
 	encoding        *message.DeliveryOptions // the options for which frameTail was encoded
@@ -379,14 +379,17 @@ type delivery struct {
 
 func newDelivery(r *router.Router, m *nats.Msg, meta message.Metadata) delivery {
 	return delivery{
-		router: r, msg: m, meta: meta, senderConnID: m.Header.Get(message.OriginHeader), isBufferShared: len(m.Data) >= message.MinSharedBodySize,
-		expiresAtMillis: meta.LiveExpiresAtMillis(m.Header),
+		router: r, msg: m, meta: meta, senderConnID: m.Header.Get(message.OriginHeader), expiresAtMillis: meta.LiveExpiresAtMillis(m.Header),
 	}
 }
 
 // deliver passes the message to receivers, which all need the given encoding.
 func (d *delivery) deliver(encoding *message.DeliveryOptions, receivers *list[Receiver]) {
 	for r := range receivers.all {
+		// The first receiver copies even a large message, which is cheaper than allocating a buffer to share.
+		if d.receiverCount == 1 && len(d.msg.Data) >= message.MinSharedBodySize && !d.isBufferShared {
+			d.isBufferShared, d.encoding = true, nil
+		}
 		if d.encoding != encoding {
 			d.encoding, d.frameTail = encoding, d.encode(encoding)
 		}

@@ -1,9 +1,11 @@
 package topic
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -177,6 +179,43 @@ func TestChurnDoesNotDisturbOtherReceivers(t *testing.T) {
 	for i, r := range staying {
 		if r.deliveryCount != messageCount+1 {
 			t.Errorf("receiver %d: got %d messages, want %d", i, r.deliveryCount, messageCount+1)
+		}
+	}
+}
+
+// retainingReceiver keeps its messages, and copies those that are not shared.
+type retainingReceiver struct {
+	frameTails  [][]byte
+	sharedCount int
+}
+
+func (r *retainingReceiver) DeliverTopic(frameTail []byte, isBufferShared bool, _ string) bool {
+	if isBufferShared {
+		r.sharedCount++
+	} else {
+		frameTail = bytes.Clone(frameTail)
+	}
+	r.frameTails = append(r.frameTails, frameTail)
+	return true
+}
+
+// TestLargeMessageIsSharedFromSecondReceiver checks that a shared buffer is not the one that the next message reuses.
+func TestLargeMessageIsSharedFromSecondReceiver(t *testing.T) {
+	t.Parallel()
+	s, receivers := newFanout(nil), make([]retainingReceiver, 3)
+	for i := range receivers {
+		s.add(message.DeliveryOptions{Version: frame.V12, Destination: "/topic/a"}, &receivers[i])
+	}
+	bodies := [][]byte{bytes.Repeat([]byte("a"), message.MinSharedBodySize), bytes.Repeat([]byte("b"), message.MinSharedBodySize)}
+	for _, body := range bodies {
+		s.dispatch(&nats.Msg{Subject: "a", Data: body})
+	}
+	for i, r := range receivers {
+		if want := min(i, 1) * len(bodies); r.sharedCount != want {
+			t.Errorf("receiver %d: got %d shared messages, want %d", i, r.sharedCount, want)
+		}
+		if !slices.EqualFunc(r.frameTails, bodies, bytes.Contains) {
+			t.Errorf("receiver %d has the wrong bodies", i)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // add appends one frame and returns the offset of its end.
@@ -134,5 +135,23 @@ func TestOutboxKeepsNothingOfAWrittenBacklog(t *testing.T) { // Not parallel, be
 	}
 	if cap(o.chunks) > maxIdleCapacity || cap(o.autoAcks) > maxIdleCapacity {
 		t.Errorf("the empty outbox has room for %d chunks and %d acks", cap(o.chunks), cap(o.autoAcks))
+	}
+}
+
+func TestOutboxReusesChunksOfLargeFrames(t *testing.T) {
+	if tier.Race {
+		t.Skip("sync.Pool drops items at random under the race detector")
+	}
+	for _, size := range []int{largeChunkSize + 1, 100_000, maxPooledChunkSize} {
+		allocations := testing.AllocsPerRun(100, func() {
+			chunk := newChunk(false, size)
+			if len(chunk) > 0 || cap(chunk) < size {
+				t.Fatalf("size %d: got length %d and capacity %d", size, len(chunk), cap(chunk))
+			}
+			freeChunk(chunk[:size])
+		})
+		if allocations > 1 { // The pool needs a slice header.
+			t.Errorf("size %d: got %v allocations, want 1", size, allocations)
+		}
 	}
 }

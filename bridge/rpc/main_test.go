@@ -85,7 +85,7 @@ func (node *testNode) parseRoute(destination string, use router.Use) router.Rout
 func (node *testNode) sendToAddress(address, body string) {
 	node.t.Helper()
 	m, err := node.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
-	if err == nil && m.Subject != "" {
+	if err == nil && m.Subject != "" && !node.DeliverLocally(&m) {
 		err = node.broker.DataConn.PublishMsg(&m)
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/rand"
@@ -54,8 +55,8 @@ var ErrInvalidReplyAddress = errors.New("invalid reply address")
 // Receiver receives the messages sent to a reply address.
 type Receiver interface {
 	// DeliverTopic delivers frameTail, the part of a MESSAGE frame that starts with the destination header. It must not
-	// block or modify frameTail, and may retain frameTail only if mayRetain is true. originConnID is always empty. If
-	// DeliverTopic returns false, the message is dropped.
+	// block, modify frameTail or retain it, and may be called concurrently. mayRetain is always false, and originConnID
+	// is always empty. If DeliverTopic returns false, the message is dropped.
 	DeliverTopic(frameTail []byte, mayRetain bool, originConnID string) (accepted bool)
 }
 
@@ -102,7 +103,7 @@ func (a *Address) WithDestination(destination string) string {
 
 // IsAddress reports whether the channel of a /reply destination has the syntax of a reply address. It does not check
 // that the address is open.
-func IsAddress(channel string) bool {
+func IsAddress[T string | []byte](channel T) bool {
 	if len(replyDestinationPrefix)+len(channel) > maxAddressLength || len(channel) < randomTokenLength+2 || channel[randomTokenLength] != '.' {
 		return false
 	}
@@ -113,16 +114,30 @@ func IsAddress(channel string) bool {
 	return (name[0] == tempDestinationAddressTag || name[0] == encryptedSubjectAddressTag) && len(name) > randomTokenLength
 }
 
+// IsAddressDestination is like IsAddress for a whole destination, in the form that Address.String returns. Such a
+// destination needs no parsing.
+func IsAddressDestination(destination []byte) bool {
+	channel, ok := bytes.CutPrefix(destination, []byte(replyDestinationPrefix))
+	return ok && IsAddress(channel)
+}
+
 // isBase64URL reports whether s consists only of characters of the base64url alphabet.
-func isBase64URL(s string) bool {
+func isBase64URL[T string | []byte](s T) bool {
 	for i := range len(s) {
-		c := s[i]
-		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '-' && c != '_' {
+		if !isBase64URLByte[s[i]] {
 			return false
 		}
 	}
 	return true
 }
+
+// isBase64URLByte is a table, because the processor mispredicts the branches of comparisons on random text.
+var isBase64URLByte = func() (table [256]bool) {
+	for _, c := range "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_" {
+		table[c] = true
+	}
+	return table
+}()
 
 // NewAddressMessage returns the NATS message for a SEND to a reply address of any node. If the address has expired, the
 // message has an empty subject and must not be published. If the address is malformed or forged, the error is
@@ -139,6 +154,18 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 		}
 	}
 	return NewReply(subject, headers, body), nil
+}
+
+// DeliverLocally takes a message from NewAddressMessage. If that is for a connection of this node, DeliverLocally
+// delivers it without the detour through NATS, and returns true. It does not retain m.Data.
+func (n *Node) DeliverLocally(m *nats.Msg) bool {
+	channel, isAddress := strings.CutPrefix(m.Subject, replySubjectPrefix)
+	node, name, _ := strings.Cut(channel, ".")
+	if !isAddress || node != n.replyAddresses.nodeID || !IsAddress(channel) || name[0] != tempDestinationAddressTag {
+		return false
+	}
+	n.replyAddresses.deliver(m, name)
+	return true
 }
 
 // NewMessage returns the NATS message for a SEND to subject. If the reply-to header holds a reply address, the message
@@ -191,7 +218,6 @@ type replyAddressTable struct {
 	sub                *nats.Subscription
 	aead               cipher.AEAD
 	undeliverableCount atomic.Uint64
-	frameBuf           []byte // reused buffer, owned by the subscription's goroutine
 
 	mu                   sync.Mutex
 	targetsByAddressName map[string]addressTarget // guarded by mu; the open addresses by name
@@ -244,36 +270,31 @@ func (a *replyAddressTable) receive(m *nats.Msg) {
 	if ack, ok := parsePubAck(m); ok && requestSubject != "" {
 		a.n.queuePubAckCheck(pubAckCandidate{ack, requestSubject, func() bool { return true }, func(isPubAck bool) {
 			if !isPubAck {
-				a.deliver(m, name, nil)
+				a.deliver(m, name)
 			}
 		}})
 		return
 	}
-	a.frameBuf = a.deliver(m, name, a.frameBuf)
+	a.deliver(m, name)
 }
 
-// deliver passes a message to the receiver of the named address. It encodes the frame in buf, and returns the buffer
-// for reuse.
-func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte) []byte {
+// deliver passes a message to the receiver of the named address.
+func (a *replyAddressTable) deliver(m *nats.Msg, addressName string) {
 	target, isOpen := a.findTarget(addressName)
 	if !isOpen {
 		a.undeliverableCount.Add(1)
-		return buf
+		return
 	}
 	a.n.SetReplyToHeader(m)
-	if isServiceError(m) || target.deliveryOpts.IsForGateway {
-		format := responseFormat{deliveryOpts: target.deliveryOpts}
-		target.receiver.DeliverTopic(format.replyResponse(make([]byte, 0, len(m.Data)+addedHeadersBytes), m).FrameTail, false, "")
-		return buf
+	buf := encodeBuffers.Get().(*[]byte)
+	defer encodeBuffers.Put(buf)
+	if opts := &target.deliveryOpts; isServiceError(m) || opts.IsForGateway {
+		format := responseFormat{deliveryOpts: *opts}
+		*buf = format.replyResponse((*buf)[:0], m).FrameTail
+	} else {
+		*buf = message.AppendFrameTail((*buf)[:0], opts, opts.Destination, m, new(message.ArrivedNow()))
 	}
-	opts, meta := &target.deliveryOpts, message.ArrivedNow()
-	if len(m.Data) >= message.MinSharedBodySize {
-		target.receiver.DeliverTopic(message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), opts, opts.Destination, m, &meta), true, "")
-		return buf
-	}
-	buf = message.AppendFrameTail(buf[:0], opts, opts.Destination, m, &meta)
-	target.receiver.DeliverTopic(buf, false, "")
-	return buf
+	target.receiver.DeliverTopic(*buf, false, "")
 }
 
 // findTarget returns the target of an open address. That of a gateway client requires a valid encrypted destination.

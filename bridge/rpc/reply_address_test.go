@@ -46,6 +46,25 @@ func TestAddressReachesItsNode(t *testing.T) {
 	}
 }
 
+// TestLocalReplyNeedsNoNATS checks that only the node of an address delivers to it at once.
+func TestLocalReplyNeedsNoNATS(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t)
+	receiver := newRecordingReceiver()
+	address := node.OpenAddress(message.DeliveryOptions{Version: frame.V12, IsForGateway: true}, receiver).WithDestination("/reply/a")
+	m, err := node.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte("hello"))
+	if err != nil || node.addNode().DeliverLocally(&m) || !node.DeliverLocally(&m) || len(receiver.messages) != 1 {
+		t.Fatalf("got %v and %d messages, want one from the address's own node", err, len(receiver.messages))
+	}
+	if got, want := <-receiver.messages, "destination:/reply/a\ncontent-length:5\n\nhello\x00\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	m, err = node.NewAddressMessage(strings.TrimPrefix(node.addressForNativeRequest("_INBOX.a"), "/reply/"), nil, nil)
+	if err != nil || node.DeliverLocally(&m) {
+		t.Errorf("the reply to a native requester was not left to NATS: %v", err)
+	}
+}
+
 // addressForNativeRequest returns the reply-to header that STOMP subscribers see on a native request with the given
 // reply subject.
 func (node *testNode) addressForNativeRequest(replySubject string) string {

@@ -41,8 +41,8 @@ type Request struct {
 	DeliveryOptions message.DeliveryOptions
 	// CorrelationID is the correlation-id header of the response. If it is nil, the responder's header is used.
 	CorrelationID *string
-	// Done receives the response. It is called once, unless the request is canceled first, and must not block. It may
-	// retain Response.FrameTail only if Response.MayRetainFrameTail is set.
+	// Done receives the response. It is called once, unless the request is canceled first, and must not block. It must
+	// not modify or retain Response.FrameTail.
 	Done func(Response)
 }
 
@@ -50,9 +50,6 @@ type Request struct {
 type Response struct {
 	// FrameTail is the part of the MESSAGE frame that starts with the destination header.
 	FrameTail []byte
-	// MayRetainFrameTail is true if the receiver may keep FrameTail after the callback returns. FrameTail must never be
-	// modified.
-	MayRetainFrameTail bool
 	// Outcome says whether the request succeeded.
 	Outcome Outcome
 }
@@ -109,7 +106,6 @@ type requestTable struct {
 	inboxPrefix    string
 	sub            *nats.Subscription
 	lateReplyCount atomic.Uint64
-	frameBuf       []byte // reused buffer, owned by the subscription's goroutine
 
 	mu             sync.Mutex
 	pendingByToken map[string]*PendingRequest // guarded by mu; by token
@@ -185,27 +181,25 @@ func (r *requestTable) receive(m *nats.Msg) {
 		r.handlePossiblePubAck(ack, m)
 		return
 	}
-	r.frameBuf = r.deliverReply(m, r.frameBuf)
+	r.deliverReply(m)
 }
 
-// deliverReply completes the request that m replies to. It encodes the response in buf, and returns the buffer for
-// reuse.
-func (r *requestTable) deliverReply(m *nats.Msg, buf []byte) []byte {
+// deliverReply completes the request that m replies to.
+func (r *requestTable) deliverReply(m *nats.Msg) {
 	p := r.remove(m.Subject[len(r.inboxPrefix):])
 	if p == nil {
 		r.lateReplyCount.Add(1)
-		return buf
+		return
 	}
-	if len(m.Data) >= message.MinSharedBodySize {
-		response := p.responseFormat.replyResponse(make([]byte, 0, len(m.Data)+1024), m)
-		response.MayRetainFrameTail = true
-		p.done(response)
-		return buf
-	}
-	response := p.responseFormat.replyResponse(buf[:0], m)
+	buf := encodeBuffers.Get().(*[]byte)
+	defer encodeBuffers.Put(buf)
+	response := p.responseFormat.replyResponse((*buf)[:0], m)
+	*buf = response.FrameTail
 	p.done(response)
-	return response.FrameTail
 }
+
+// encodeBuffers holds buffers of type *[]byte for the frames of replies.
+var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // handlePossiblePubAck handles a message that is either a reply or the PubAck of a stream that stores the request. A
 // PubAck is dropped, and the request keeps waiting for its reply.
@@ -220,11 +214,11 @@ func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 	switch {
 	case p == nil: // The request is already complete.
 	case hasReceivedPubAck:
-		r.deliverReply(m, nil)
+		r.deliverReply(m)
 	default:
 		r.n.queuePubAckCheck(pubAckCandidate{ack, p.subject, func() bool { return r.isPending(token) }, func(isPubAck bool) {
 			if !isPubAck {
-				r.deliverReply(m, nil)
+				r.deliverReply(m)
 				return
 			}
 			r.mu.Lock()

@@ -32,15 +32,15 @@ func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []by
 	return err
 }
 
-// SendToReplyAddress publishes a message to a reply address, which any node may have issued. It returns
+// SendToReplyAddress sends a message to a reply address, which any node may have issued. It returns
 // rpc.ErrInvalidReplyAddress if the address is forged. If the address has been closed, the issuing node drops the
-// message and counts it in rpc.Node.UndeliverableCount.
+// message and counts it in rpc.Node.UndeliverableCount. A message for a connection of this node bypasses NATS.
 func (s *Sender) SendToReplyAddress(replyAddress string, headers []frame.Header, body []byte, done func(error)) error {
 	m, err := s.hub.cfg.RPC.NewAddressMessage(replyAddress, headers, body)
 	switch {
 	case err != nil:
 		return err
-	case m.Subject != "":
+	case m.Subject != "" && !s.hub.cfg.RPC.DeliverLocally(&m):
 		return s.Send(m, done)
 	case done != nil:
 		s.Flush(done)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -61,7 +62,7 @@ func (e *Encoder) AppendHead(dst, frameTail []byte, ackIDPrefix string, number u
 		}
 		header = append(header[:0], noRespondersHeader...)
 	}
-	if d.replyTo != nil {
+	if d.replyTo != nil && !rpc.IsAddressDestination(d.replyTo) {
 		d.replyTo = e.Subjects.ReplyDestination(string(d.replyTo))
 	}
 	isReplyAuthorized := len(d.replyHost) > 0 && string(d.replyHost[1:]) == string(e.Subjects.Host())

@@ -65,7 +65,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	if h != nil && c.env.Dialect == headers.RabbitMQ && c.nats == nil && c.env.Router.IsBareQueue(string(h.Value)) {
 		h.Value = append([]byte("/reply-queue/"), h.Value...)
 	}
-	if h == nil {
+	if h == nil || rpc.IsAddressDestination(h.Value) {
 		return nil
 	}
 	if !isReplyDestination(h.Value) {
@@ -176,7 +176,7 @@ func (s *replySubscription) closeAddress() {
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
 // not apply to replies: if a reply exceeds limits.pending_bytes, the connection is closed.
-func (s *liveSubscription) acceptReply(headersAndBody []byte, isBufferShared bool) bool {
+func (s *liveSubscription) acceptReply(headersAndBody []byte) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,7 +190,7 @@ func (s *liveSubscription) acceptReply(headersAndBody []byte, isBufferShared boo
 		c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
 		return false
 	}
-	s.enqueueOrHold(&liveMessage{headersAndBody: headersAndBody, isShared: isBufferShared})
+	s.enqueueOrHold(&liveMessage{headersAndBody: headersAndBody})
 	return true
 }
 

@@ -121,7 +121,7 @@ func (r *outgoingRequest) deliverResponse(response rpc.Response) {
 	c.mu.Lock()
 	delete(c.outgoingRequests, r)
 	c.mu.Unlock()
-	if !s.acceptReply(response.FrameTail, response.MayRetainFrameTail) {
+	if !s.acceptReply(response.FrameTail) {
 		c.env.Stats.LostReplies.Add(1)
 		return
 	}

@@ -2,8 +2,8 @@ package stompws
 
 import "bytes"
 
-// contentLengthPrefix is the start of a content-length header line, including the preceding newline.
-var contentLengthPrefix = []byte("\ncontent-length:")
+// contentLengthPrefix is the start of a content-length header line.
+const contentLengthPrefix = "content-length:"
 
 // FirstFrameLen returns the length of the first STOMP frame in b, including its trailing newline, or 0 if the frame is
 // incomplete. b must not be empty. The function only parses frames as natstomp writes them: lines end in LF, and one LF
@@ -12,14 +12,19 @@ func FirstFrameLen(b []byte) int {
 	if b[0] == '\n' {
 		return 1
 	}
-	headerEnd := bytes.Index(b, []byte("\n\n"))
-	if headerEnd < 0 {
-		return 0
+	var contentLength []byte // the value of the first such header, with its LF
+	end := 0
+	for lineLen := 0; lineLen != 1; end += lineLen {
+		if lineLen = bytes.IndexByte(b[end:], '\n') + 1; lineLen == 0 {
+			return 0
+		}
+		if line := b[end : end+lineLen]; line[0] == 'c' && contentLength == nil && bytes.HasPrefix(line, []byte(contentLengthPrefix)) {
+			contentLength = line[len(contentLengthPrefix):]
+		}
 	}
-	end := headerEnd + 2
-	if i := bytes.Index(b[:headerEnd+1], contentLengthPrefix); i >= 0 {
+	if contentLength != nil {
 		length := 0
-		for _, c := range b[i+len(contentLengthPrefix):] {
+		for _, c := range contentLength {
 			if c < '0' || c > '9' {
 				break
 			}

@@ -18,6 +18,7 @@ func FuzzPayloadDecoder(f *testing.F) {
 		``, `[]`, ` [ "a" , "b" ] `, `"a"`, `["\u0000\n\"\\\/\b\f\r\t"]`, `["\ud83d\ude00é"]`, `["\ud83dx\ude00\ud83d\ud83d"]`, "[\"\xff\"]",
 		`["a",]`, `[,"a"]`, `["a""b"]`, `["a"]x`, `["a`, `["\u12"]`, `["\u+123"]`, `["\x"]`, "[\"\n\"]", `[1]`, `[null]`, `[["a"]]`, `{}`, "[]\x00",
 		"[\"\xf0\x9f\x98\"]", "\"\xe4\xb8\\n\"",
+		`["a long run\nof 100% plain téxt","and another one"]`, "[\"a long run with\n a control character\"]",
 	} {
 		f.Add(seed)
 	}
@@ -74,6 +75,12 @@ func FuzzEncodeMessages(f *testing.F) {
 	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", encodedChunkBytes/4)} {
 		f.Add([]byte(seed))
 	}
+	// Runs of plain text are copied eight bytes at a time, so put each special character at each offset.
+	for _, special := range []string{"\x00", "\x1f", `"`, `\`, "%", "é", "\u2028"} {
+		for offset := range 8 {
+			f.Add([]byte(strings.Repeat(" ", offset) + special + strings.Repeat("!", encodedChunkBytes)))
+		}
+	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		const format = "MESSAGE\na:b\n%scontent-length:%d\n\n%s\x00\n"
 		frame := fmt.Sprintf(format, "", len(body), body)
@@ -83,7 +90,7 @@ func FuzzEncodeMessages(f *testing.F) {
 			want = fmt.Sprintf(format, "content-transfer-encoding:base64\n", len(text), text)
 		}
 		var encodedFrame []byte
-		err := encodeMessages([]byte(frame+"\n"+frame), func(chunk []byte, _ bool) error {
+		err := encodeMessages([]byte(frame+"\n"+frame), len(frame), func(chunk []byte, _ bool) error {
 			if len(chunk) > encodedChunkBytes+16 || bytes.ContainsAny(chunk, "%\r\n\u2028\uffff") {
 				t.Errorf("got a chunk of %d bytes, %.80q", len(chunk), chunk)
 			}

@@ -105,7 +105,9 @@ func (p *payloadParser) parse(dst, part []byte) (_ []byte, err error) {
 		case c == '"':
 			part, err = part[1:], p.parseDelimiter(c)
 		case ' ' <= c && c < utf8.RuneSelf && c != '\\' && p.highSurrogate == 0: // a shortcut for plain ASCII
-			dst, part = append(dst, c), part[1:]
+			size := 1 + plainPrefixLen(part[1:])
+			dst = append(dst, part[:size]...)
+			part = part[size:]
 		default:
 			dst, part, err = p.parseChar(dst, part)
 		}

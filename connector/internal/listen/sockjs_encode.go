@@ -3,8 +3,11 @@ package listen
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"math/bits"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -39,21 +42,32 @@ func closeFrame(code int, reason string) string {
 	return fmt.Sprintf("c[%d,%s]", code, quotedReason)
 }
 
+// encodeBuffer has room for a chunk, and for the escape sequence and the punctuation that may follow it.
+type encodeBuffer [encodedChunkBytes + 16]byte
+
+var encodeBuffers = sync.Pool{New: func() any { return new(encodeBuffer) }}
+
 // encodeMessages encodes a sequence of complete STOMP frames as a single SockJS message frame. That frame is a JSON
-// array with one string for each STOMP frame. encodeMessages passes the result to emit in chunks, which emit may
-// retain.
-func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) error {
-	b := append(make([]byte, 0, min(len(frames), encodedChunkBytes)+64), `a["`...)
-	for {
-		n := stompws.FirstFrameLen(frames)
+// array with one string for each STOMP frame. encodeMessages passes the result to emit in chunks, which emit must not
+// retain. firstFrameLen is the length of the first frame.
+func encodeMessages(frames []byte, firstFrameLen int, emit func(chunk []byte, isLast bool) error) error {
+	buf := encodeBuffers.Get().(*encodeBuffer)
+	defer encodeBuffers.Put(buf)
+	b := append(buf[:0], `a["`...)
+	for n := firstFrameLen; ; n = stompws.FirstFrameLen(frames) {
 		for text := toTextFrame(frames[:n]); len(text) > 0; {
-			r, size := utf8.DecodeRune(text)
-			b, text = appendQuoted(b, r), text[size:]
+			size := plainPrefixLen(text[:min(len(text), max(encodedChunkBytes-len(b), 0))])
+			b = append(b, text[:size]...)
+			if text = text[size:]; len(text) > 0 {
+				r, size := utf8.DecodeRune(text)
+				b = appendQuoted(b, r)
+				text = text[size:]
+			}
 			if len(b) >= encodedChunkBytes {
 				if err := emit(b, false); err != nil {
 					return err
 				}
-				b = make([]byte, 0, cap(b))
+				b = b[:0]
 			}
 		}
 		if frames = frames[n:]; len(frames) == 0 {
@@ -61,6 +75,21 @@ func encodeMessages(frames []byte, emit func(chunk []byte, isLast bool) error) e
 		}
 		b = append(b, `","`...)
 	}
+}
+
+// plainPrefixLen returns the number of leading bytes of text that are ASCII and that appendQuoted does not escape. It
+// examines eight bytes at a time, and may leave out up to seven at the end of text.
+func plainPrefixLen(text []byte) (n int) {
+	const ones = 0x0101010101010101
+	for ; n+8 <= len(text); n += 8 {
+		// A subtraction sets the high bit of each ASCII byte that is too small. Its borrow affects only later bytes.
+		word := binary.LittleEndian.Uint64(text[n:])
+		special := word | (word - ' '*ones) | ((word ^ '"'*ones) - ones) | ((word ^ '\\'*ones) - ones) | ((word ^ '%'*ones) - ones)
+		if special &= 0x80 * ones; special != 0 {
+			return n + bits.TrailingZeros64(special)/8
+		}
+	}
+	return n
 }
 
 // appendQuoted appends r to b as a character of a JSON string. Beyond what JSON requires, it escapes the characters
@@ -83,6 +112,9 @@ func appendQuoted(b []byte, r rune) []byte {
 // publisher disconnect all SockJS subscribers with a binary message.
 func toTextFrame(frame []byte) []byte {
 	const frameTerminator, lengthHeaderPrefix, encodingHeaderPrefix = "\x00\n", "content-length:", "content-transfer-encoding:"
+	if utf8.Valid(frame) { // This is faster than finding the body.
+		return frame
+	}
 	commandAndHeaders, body, _ := bytes.Cut(frame, []byte("\n\n"))
 	if utf8.Valid(body) {
 		return frame

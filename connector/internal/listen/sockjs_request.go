@@ -59,7 +59,7 @@ func (fw *frameWriter) write(p frameChunk) error {
 	return nil
 }
 
-func wholeFrameChunk(frame string) frameChunk { return frameChunk{[]byte(frame), true} }
+func wholeFrameChunk(frame string) frameChunk { return frameChunk{data: []byte(frame), isLast: true} }
 
 // serveReceivingRequest handles a polling or streaming request by writing the session's outgoing frames into the
 // response.
@@ -140,6 +140,7 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 			if !c.writeChunk(fw, p) {
 				return false
 			}
+			encodeBuffers.Put(p.buffer)
 			if p.isLast {
 				c.frameFlushed <- struct{}{}
 			}

@@ -40,7 +40,7 @@ type httpSession struct {
 
 	// decoder decodes the client's request bodies. A request must hold sendRequestSemaphore to use it.
 	decoder      payloadDecoder
-	partialFrame []byte // an incomplete STOMP frame; used only by Write
+	partialFrame []byte // an incomplete STOMP frame; used only by WriteBuffers
 	sockets      sessionSockets
 
 	mu                  sync.Mutex
@@ -62,6 +62,7 @@ type httpSession struct {
 type frameChunk struct {
 	data   []byte
 	isLast bool
+	buffer *encodeBuffer // holds data, or is nil; the receiver of the chunk returns it to encodeBuffers
 }
 
 var _ net.Conn = (*httpSession)(nil)
@@ -86,33 +87,42 @@ func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func())
 // Read implements net.Conn. It returns io.EOF when the session has ended, for whatever reason.
 func (c *httpSession) Read(p []byte) (int, error) { return c.pipeReader.Read(p) }
 
-// Write implements net.Conn. It blocks until the complete STOMP frames in p are written to a socket, and buffers an
-// incomplete frame until the rest arrives. If the client stops reading for stallTimeout, Write returns
-// os.ErrDeadlineExceeded. It must not be called concurrently.
+// Write implements net.Conn. See WriteBuffers.
 func (c *httpSession) Write(p []byte) (int, error) {
-	data, completeFramesLen := p, 0
-	if len(c.partialFrame) > 0 {
-		c.partialFrame = append(c.partialFrame, p...)
-		data = c.partialFrame
+	if err := c.WriteBuffers(net.Buffers{p}); err != nil {
+		return 0, err
 	}
+	return len(p), nil
+}
+
+// WriteBuffers blocks until the complete STOMP frames in buffers are written to a socket, as one SockJS frame. It keeps
+// an incomplete frame until the rest arrives. If the client stops reading for stallTimeout, WriteBuffers returns
+// os.ErrDeadlineExceeded. It must not be called concurrently.
+func (c *httpSession) WriteBuffers(buffers net.Buffers) error {
+	buf := getWriteBuffer()
+	defer writeBuffers.Put(buf)
+	data := append(*buf, c.partialFrame...)
+	for _, p := range buffers {
+		data = append(data, p...)
+	}
+	*buf = data
+	completeFramesLen := 0
 	for n := 1; n > 0 && completeFramesLen < len(data); completeFramesLen += n {
 		n = stompws.FirstFrameLen(data[completeFramesLen:])
 	}
-	c.partialFrame = nil
-	if completeFramesLen > 0 {
-		if err := encodeMessages(data[:completeFramesLen], c.sendChunk); err != nil {
-			return 0, err
-		}
+	c.partialFrame = append([]byte(nil), data[completeFramesLen:]...)
+	if completeFramesLen == 0 {
+		return nil
 	}
-	c.partialFrame = append(c.partialFrame, data[completeFramesLen:]...)
-	return len(p), nil
+	return encodeMessages(data[:completeFramesLen], stompws.FirstFrameLen(data), c.sendChunk)
 }
 
 // sendChunk passes a chunk to the HTTP request that writes the session's output to the client. For the last chunk of a
 // frame, sendChunk also waits until the frame has been flushed.
 func (c *httpSession) sendChunk(data []byte, isLast bool) error {
+	buf := encodeBuffers.Get().(*encodeBuffer)
 	select {
-	case c.outgoingChunks <- frameChunk{data, isLast}:
+	case c.outgoingChunks <- frameChunk{append(buf[:0], data...), isLast, buf}:
 		if !isLast {
 			return nil
 		}

@@ -66,5 +66,5 @@ func (c *sockJSCodec) Decode(dst, part []byte, isLast bool) ([]byte, error) {
 
 // Encode implements stompws.Codec.
 func (*sockJSCodec) Encode(frame []byte, emit func(part []byte, isLast bool) error) error {
-	return encodeMessages(frame, emit)
+	return encodeMessages(frame, len(frame), emit)
 }

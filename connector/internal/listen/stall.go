@@ -37,6 +37,9 @@ func (l *stallTimeoutListener) Accept() (net.Conn, error) {
 type stallTimeoutConn struct {
 	net.Conn
 
+	writeMu sync.Mutex // held during a write; acquired before mu
+	batch   *[]byte    // guarded by writeMu; nil outside of BatchTLSRecords
+
 	mu            sync.Mutex
 	timeout       time.Duration // guarded by mu; 0 means no limit
 	isClosing     bool          // guarded by mu; ShortenStallTimeout has been called
@@ -103,9 +106,8 @@ func (c *stallTimeoutConn) shortenStallTimeout(timeout time.Duration) {
 	}
 }
 
-// Write implements net.Conn. If the peer reads nothing for c.timeout, Write closes the connection and returns
-// os.ErrDeadlineExceeded.
-func (c *stallTimeoutConn) Write(p []byte) (written int, err error) {
+// writeSocket is Write without a batch. The caller holds c.writeMu.
+func (c *stallTimeoutConn) writeSocket(p []byte) (written int, err error) {
 	var grace DeadlineGrace
 	var deadlineExtension time.Duration
 	for {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // heartbeat is what the server sends as a heart-beat. It must not be modified.
@@ -62,7 +63,8 @@ func (c *Conn) keepAlive(heartbeatInterval time.Duration) bool {
 
 // write writes buffers to the socket and reports whether that succeeded.
 func (c *Conn) write(buffers net.Buffers) bool {
-	if err := c.writeStallGuard.Write(c.netConn, buffers); err != nil {
+	err := listen.BatchTLSRecords(c.netConn, func() error { return c.writeStallGuard.Write(c.netConn, buffers) })
+	if err != nil {
 		c.handleWriteError(err)
 		return false
 	}

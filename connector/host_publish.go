@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"sync"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -18,11 +19,12 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
-// maxRetainedBufferSize is the largest encoding buffer, in bytes, that a pipeClient retains between frames.
-const maxRetainedBufferSize = 64 << 10
+// encodeBuffers holds buffers of type *[]byte, so that an idle pipeClient needs none.
+var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxIdlePipeClients is the maximum number of idle in-process clients that the Server retains for reuse.
-const maxIdlePipeClients = 16
+// maxIdlePipeClients is the maximum number of idle in-process clients that the Server retains for reuse. Each
+// concurrent call of Publish needs one.
+const maxIdlePipeClients = 256
 
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
 var ErrStopped = clienterr.ErrStopped
@@ -43,7 +45,6 @@ type pipeClient struct {
 	session             *session.Conn
 	dec                 *frame.Decoder
 	lastFrame           frame.Frame
-	encodeBuf           []byte
 }
 
 // dialPipeClient opens a new in-process session and completes the CONNECT handshake. The session has the
@@ -105,11 +106,10 @@ func (s *Server) newSendFrame(callerHeaders map[string]string, body []byte) (*fr
 
 // send encodes f and writes it to the session.
 func (pc *pipeClient) send(f *frame.Frame) error {
-	pc.encodeBuf = frame.Append(pc.encodeBuf[:0], frame.V12, f)
-	_, err := pc.writePipe.Write(pc.encodeBuf)
-	if cap(pc.encodeBuf) > maxRetainedBufferSize {
-		pc.encodeBuf = nil
-	}
+	buf := encodeBuffers.Get().(*[]byte)
+	defer encodeBuffers.Put(buf)
+	*buf = frame.Append((*buf)[:0], frame.V12, f)
+	_, err := pc.writePipe.Write(*buf)
 	return mapPipeError(err)
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -49,30 +50,31 @@ func (s *Server) Request(ctx context.Context, destination string, headers map[st
 		return Message{}, ErrStopped
 	}
 	f, err := s.newSendFrame(headers, body)
+	var reply Message
 	if err == nil {
-		f, err = s.sendRequest(ctx, destination, f)
+		reply, err = s.sendRequest(ctx, destination, f)
 	}
-	if err == nil && f.Get("x-error") != "" {
-		err = &ResponderError{Code: f.Get("x-error-code"), Text: f.Get("x-error-text")}
+	if err == nil && reply.Headers["x-error"] != "" {
+		err = &ResponderError{Code: reply.Headers["x-error-code"], Text: reply.Headers["x-error-text"]}
 	}
 	if err != nil {
 		return Message{}, fmt.Errorf("requesting %s: %w", destination, err)
 	}
-	return messageFromFrame(f), nil
+	return reply, nil
 }
 
 // messageFrameStart turns the frame tails of package rpc into complete frames.
 const messageFrameStart = "MESSAGE\n"
 
-// sendRequest sends the headers and the body of f to destination, and returns the reply as a MESSAGE frame. If the
-// responder has failed, that frame has an x-error header.
-func (s *Server) sendRequest(ctx context.Context, destination string, f *frame.Frame) (*frame.Frame, error) {
+// sendRequest sends the headers and the body of f to destination, and returns the reply. If the responder has
+// failed, the reply has an x-error header.
+func (s *Server) sendRequest(ctx context.Context, destination string, f *frame.Frame) (Message, error) {
 	if ctx.Err() != nil {
-		return nil, requestContextError(ctx)
+		return Message{}, requestContextError(ctx)
 	}
 	req, err := s.newRequest(ctx, destination, f)
 	if err != nil {
-		return nil, err
+		return Message{}, err
 	}
 	var encodedReply []byte
 	done := make(chan rpc.Outcome, 1)
@@ -82,22 +84,22 @@ func (s *Server) sendRequest(ctx context.Context, destination string, f *frame.F
 	}
 	pending, err := s.bridge.RPC.Request(req)
 	if err != nil {
-		return nil, clienterr.ForHostApp(err)
+		return Message{}, clienterr.ForHostApp(err)
 	}
 	defer pending.Cancel()
 	select {
 	case <-ctx.Done():
-		return nil, requestContextError(ctx)
+		return Message{}, requestContextError(ctx)
 	case <-s.stopping:
-		return nil, ErrStopped
+		return Message{}, ErrStopped
 	case outcome := <-done:
 		switch outcome {
 		case rpc.NoResponder:
-			return nil, ErrNoResponder
+			return Message{}, ErrNoResponder
 		case rpc.TimedOut:
-			return nil, ErrRequestTimeout
+			return Message{}, ErrRequestTimeout
 		}
-		return decodeMessageFrame(encodedReply)
+		return decodeMessage(encodedReply)
 	}
 }
 
@@ -145,8 +147,29 @@ func requestContextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func decodeMessageFrame(encoded []byte) (*frame.Frame, error) {
-	dec, f := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{}), new(frame.Frame)
-	dec.SetVersion(frame.V12)
-	return f, dec.Decode(f)
+// messageDecoder is a decoder for frames that are already in memory.
+type messageDecoder struct {
+	*frame.Decoder
+	input bytes.Reader
+}
+
+// messageDecoders holds values of type *messageDecoder, whose buffers cost more than decoding a small message.
+var messageDecoders = sync.Pool{New: func() any {
+	d := new(messageDecoder)
+	d.Decoder = frame.NewDecoder(&d.input, frame.Limits{})
+	d.SetVersion(frame.V12)
+	return d
+}}
+
+// decodeMessage decodes one complete MESSAGE frame.
+func decodeMessage(encoded []byte) (Message, error) {
+	d := messageDecoders.Get().(*messageDecoder)
+	d.input.Reset(encoded)
+	var f frame.Frame
+	if err := d.Decode(&f); err != nil {
+		return Message{}, err // The decoder is not reused, because it would repeat the error.
+	}
+	defer messageDecoders.Put(d)
+	d.input.Reset(nil)
+	return messageFromFrame(&f), nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -172,12 +171,12 @@ func (r *rpcResponder) serve(ctx context.Context, req queuedRequest) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	f, err := decodeMessageFrame(req.encoded)
+	request, err := decodeMessage(req.encoded)
 	if err != nil {
 		return err
 	}
-	headers.Remove(f, "reply-to")
-	reply, err := r.callHandler(ctx, messageFromFrame(f))
+	delete(request.Headers, "reply-to")
+	reply, err := r.callHandler(ctx, request)
 	if err != nil || !r.checkReplyDeadline(req) {
 		return err
 	}

@@ -54,9 +54,9 @@ type Subscription struct {
 	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc
 	stopReason  atomic.Pointer[error] // set by stop; points to nil for Close, and to ErrStopped for Shutdown
-	// writeMu serializes the frames written to client. It is held from the start of a handler call until the message's
-	// ACK or NACK has been sent.
+	// writeMu guards acks. It is held from the start of a handler call until acks has the message's ACK or NACK.
 	writeMu sync.Mutex
+	acks    ackWriter
 	done    chan struct{} // closed when the subscription has ended
 	err     error         // why the subscription ended; set before done is closed
 }
@@ -128,6 +128,7 @@ func (sub *Subscription) open(ctx context.Context, user *auth.Identity, headers 
 	if sub.client, err = sub.server.dialPipeClient(user); err != nil {
 		return err
 	}
+	sub.acks.pipe = sub.client.writePipe
 	stopCloseOnCancel := context.AfterFunc(ctx, sub.client.close)
 	err = sub.client.roundTrip(f, frame.Receipt)
 	if !stopCloseOnCancel() {
@@ -191,8 +192,8 @@ func (sub *Subscription) stop(reason error) {
 	unsubscribeFrame := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
 		newHeader("id", "1"), newHeader("receipt", "close"),
 	}}
-	// The error is ignored: a failed send means that the session has ended, which also stops the run goroutine.
-	_ = sub.client.send(&unsubscribeFrame)
+	sub.acks.send(&unsubscribeFrame)
+	sub.acks.wait()
 }
 
 // run calls loop, which handles messages until the subscription ends. It then unregisters the subscription.
@@ -215,7 +216,12 @@ func (sub *Subscription) run(loop func() error) {
 // receiveLoop handles messages until the RECEIPT for UNSUBSCRIBE arrives or the session fails.
 func (sub *Subscription) receiveLoop() error {
 	defer sub.server.env.InProcessSubscriptionCount.Add(-1)
-	defer sub.client.close()
+	defer func() {
+		sub.client.close()
+		sub.writeMu.Lock()
+		defer sub.writeMu.Unlock()
+		sub.acks.wait()
+	}()
 	for {
 		f, err := sub.client.receive(frame.Message, frame.Receipt)
 		switch {
@@ -236,15 +242,17 @@ func (sub *Subscription) handleMessage(f *frame.Frame) {
 	if sub.stopReason.Load() != nil {
 		return
 	}
-	ackOrNack := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
+	id, _ := f.Lookup("ack")
+	ackOrNack := frame.Frame{Command: frame.Ack, Headers: []frame.Header{{Name: []byte("id"), Value: id}}}
 	m := messageFromFrame(f)
-	m.Session = sessionOf(sub.server.sessions.Lookup(f.Get(message.SenderConnHeader)))
+	if connID := f.Get(message.SenderConnHeader); connID != "" {
+		m.Session = sessionOf(sub.server.sessions.Lookup(connID))
+	}
 	if err := sub.callHandler(m); err != nil {
 		sub.server.log.Warn("message handler returned an error", "destination", sub.destination, "err", err)
 		ackOrNack.Command = frame.Nack
 	}
-	// The error is ignored: a failed send means that the session has ended, and receiveLoop reports the reason.
-	_ = sub.client.send(&ackOrNack)
+	sub.acks.send(&ackOrNack)
 }
 
 // callHandler calls the handler and converts a panic to an error.

@@ -14,11 +14,9 @@
 //
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
-// BenchmarkGateway compares the NATS gateway with STOMP and with the direct port.
+// BenchmarkGateway compares the NATS gateway with the direct port, for topics and requests of the same nats.go clients.
 //
 // BenchmarkSearch measures a search of 1,000,000 messages, and its effect on another queue.
-//
-// BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.
 //
 // The flag -profile runs natstomp with a profile. To see what one costs, compare the outputs of these with benchstat:
 //
@@ -32,6 +30,24 @@
 //
 // A -benchtime given in iterations (1x) selects a smoke run, which only checks that the benchmarks work. Its turns are
 // too short for a measurement, so it reports no ratios.
+//
+// # Every feature through every interface
+//
+// BenchmarkFeatures looks for a feature that is slow through one interface, or at one size. Each of its cells has a
+// name of the form feature/size/count/interface, and reports a ratio to a reference with which it takes turns:
+//
+//   - tls, ws, sockjs (over WebSocket), xhr (SockJS with xhr-streaming) and gateway: the same load over TCP
+//   - go: the API of package connector, against TCP clients of the same embedded server, all on one core
+//   - command: the same bulk operation through the admin API
+//   - tcp and api: the tenfold count against the usual one, per delivery or message
+//
+// The count is that of the queues or subscribers. A replay or a bulk operation has count times 400 small or 16 large
+// messages. The tables features and bulkOperations describe the loads. A cell has only three short turns, whatever
+// -benchtime says, so repeat a low one with -count. Flags select other sizes and counts, also for BenchmarkGateway:
+//
+//	go test -run '^$' -bench Features -benchtime 1ns -timeout 30m ./test/bench
+//	go test -run '^$' -bench 'Features/^topic$/size=256/count=30/sockjs' -count 5 ./test/bench
+//	go test -run '^$' -bench 'Features/queue///go' ./test/bench -small-size 1000 -large-size 200000 -usual-count 7
 //
 // # Large backlogs
 //

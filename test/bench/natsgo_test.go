@@ -7,15 +7,15 @@ import (
 )
 
 // connectNATS opens a nats.go connection that is closed together with p. A connection error fails p.
-func connectNATS(p *pipeline, url string) (*nats.Conn, error) {
-	nc, err := nats.Connect(url, nats.NoReconnect(),
+func connectNATS(p *pipeline, url string, options ...nats.Option) (*nats.Conn, error) {
+	nc, err := nats.Connect(url, append(options, nats.NoReconnect(),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { p.fail(err) }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			if err == nil {
 				err = errors.New("disconnected")
 			}
 			p.fail(err)
-		}))
+		}))...)
 	if err != nil {
 		return nil, err
 	}

@@ -83,6 +83,29 @@ func (p *pipeline) fail(err error) {
 // startReader runs f in a goroutine and fails the pipeline with its error. f must return when its connection closes.
 func (p *pipeline) startReader(f func() error) { p.readers.Go(func() { p.fail(f()) }) }
 
+// startCallers sets p.send for a client whose calls block. That many goroutines make one call for each message, with
+// the message's number. A new counter counts the calls that have returned.
+func (p *pipeline) startCallers(count int, call func(n int) error) {
+	counter, numbers := p.addCounter(), make(chan int, count)
+	for range count {
+		p.readers.Go(func() {
+			for n := range numbers {
+				if err := call(n); err != nil {
+					p.fail(err)
+				}
+				counter.add(1)
+			}
+		})
+	}
+	p.onClose(func() { close(numbers) })
+	p.send = func(n int) error {
+		for i := range n {
+			numbers <- int(p.sentCount) + i
+		}
+		return nil
+	}
+}
+
 // onClose registers a function that closes one of the pipeline's connections.
 func (p *pipeline) onClose(f func()) { p.closers = append(p.closers, f) }
 

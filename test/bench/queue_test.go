@@ -388,7 +388,7 @@ func createQueue(addr, destination string) error {
 		return err
 	}
 	defer c.Close()
-	if err := stompHandshake(c, []string{"id", "0", "destination", destination}); err != nil {
+	if err := stompHandshake(c, "", []string{"id", "0", "destination", destination}); err != nil {
 		return err
 	}
 	if err := c.Send(stompclient.New("UNSUBSCRIBE", "id", "0", "receipt", "left")); err != nil {

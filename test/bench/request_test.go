@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -122,29 +121,10 @@ func newNATSGoRequester(url string, callerCount int) (*pipeline, error) {
 	if err != nil {
 		return p, err
 	}
-	counter := p.addCounter()
-	pendingRequests := make(chan struct{}, callerCount)
-	var mu sync.Mutex
-	for range callerCount {
-		p.readers.Go(func() {
-			for range pendingRequests {
-				if _, err := nc.Request(requestSubject, payload, waitTimeout); err != nil {
-					p.fail(err)
-					return
-				}
-				mu.Lock()
-				counter.add(1)
-				mu.Unlock()
-			}
-		})
-	}
-	p.onClose(func() { close(pendingRequests) })
 	p.batchSize = requestBatchSize(callerCount)
-	p.send = func(n int) error {
-		for range n {
-			pendingRequests <- struct{}{}
-		}
-		return nil
-	}
+	p.startCallers(callerCount, func(int) error {
+		_, err := nc.Request(requestSubject, payload, waitTimeout)
+		return err
+	})
 	return p, nil
 }

@@ -150,20 +150,25 @@ var payload = bytes.Repeat([]byte("x"), bodySize)
 // dialSTOMP opens a STOMP 1.2 connection. If subscribeHeaders (alternating names and values) is not empty, it also
 // sends a SUBSCRIBE with those headers and waits for the receipt.
 func dialSTOMP(dial dialFunc, subscribeHeaders ...string) (net.Conn, error) {
+	return dialSTOMPAs("", dial, subscribeHeaders)
+}
+
+// dialSTOMPAs is like dialSTOMP, with a login.
+func dialSTOMPAs(login string, dial dialFunc, subscribeHeaders []string) (net.Conn, error) {
 	nc, err := dial()
 	if err != nil {
 		return nil, err
 	}
 	c := stompclient.NewConn(nc)
-	if err := stompHandshake(c, subscribeHeaders); err != nil {
+	if err := stompHandshake(c, login, subscribeHeaders); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
 	return nc, nc.SetDeadline(time.Time{})
 }
 
-func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
-	if _, err := c.Connect("1.2", "heart-beat", "0,0", "host", *host); err != nil || len(subscribeHeaders) == 0 {
+func stompHandshake(c *stompclient.Conn, login string, subscribeHeaders []string) error {
+	if _, err := c.Connect("1.2", "heart-beat", "0,0", "host", *host, "login", login); err != nil || len(subscribeHeaders) == 0 {
 		return err
 	}
 	if err := c.Send(stompclient.New("SUBSCRIBE", append(subscribeHeaders, "receipt", "subscribed")...)); err != nil {

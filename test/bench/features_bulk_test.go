@@ -25,6 +25,7 @@ type bulkOperation struct {
 	body          string
 	prepare       func(*bulkBroker) // runs after the queue has been filled; may be nil
 	emptiesQueue  bool
+	fillsQueue    bool
 }
 
 var bulkOperations = []bulkOperation{
@@ -35,7 +36,7 @@ var bulkOperations = []bulkOperation{
 	},
 	{
 		name: "redrive", command: "queues redrive bulk", method: "POST", path: "queues/bulk/redrive",
-		prepare: (*bulkBroker).rejectMessages, emptiesQueue: true,
+		prepare: (*bulkBroker).rejectMessages, fillsQueue: true,
 	},
 	{name: "purge", command: "queues purge bulk --yes", method: "POST", path: "queues/bulk/purge", emptiesQueue: true},
 	{name: "backup", command: "backup FILE", method: "POST", path: "backup"},
@@ -84,20 +85,22 @@ func (s *bulkBroker) contender(b *testing.B, run func(*bulkBroker)) contender {
 		s.b = b
 		if !s.isPrepared {
 			storeMessages(b, s.srv.TCPAddr, "/queue/bulk", s.body, s.messageCount)
+			s.waitForLength("bulk", s.messageCount)
 			if s.op.prepare != nil {
 				s.op.prepare(s)
 			}
 		}
-		lengthBefore, start := s.length("bulk"), time.Now()
+		start := time.Now()
 		run(s)
-		elapsed, length := time.Since(start), s.length("bulk")
-		if s.isPrepared = !s.op.emptiesQueue; s.op.emptiesQueue {
-			lengthBefore = s.messageCount - lengthBefore
+		elapsed, wantLength := time.Since(start), s.messageCount
+		if s.op.emptiesQueue {
+			wantLength = 0
+		}
+		s.waitForLength("bulk", wantLength)
+		if s.op.fillsQueue {
 			s.request("POST", "queues/bulk/purge", nil, io.Discard)
 		}
-		if length != lengthBefore {
-			return 0, fmt.Errorf("the queue has %d messages, want %d", length, lengthBefore)
-		}
+		s.isPrepared = !s.op.emptiesQueue && !s.op.fillsQueue
 		return float64(s.messageCount) / elapsed.Seconds(), nil
 	}
 }
@@ -144,15 +147,17 @@ func (s *bulkBroker) request(method, path string, body io.Reader, response io.Wr
 	}
 }
 
-// length returns the number of messages in a queue, which is 0 if the queue does not exist.
-func (s *bulkBroker) length(queue string) int {
-	var info struct {
-		Messages int `json:"messages"`
-	}
-	if err := json.Unmarshal([]byte(rig.HTTPGet(s.b, "http://"+s.srv.AdminAddr+"/api/v1/queues/"+queue)), &info); err != nil {
-		s.b.Fatal(err)
-	}
-	return info.Messages
+// waitForLength waits until a queue has count messages. JetStream updates that number with a delay.
+func (s *bulkBroker) waitForLength(queue string, count int) {
+	poll.Equal(s.b, "the length of "+queue, func() (got, want any) {
+		var info struct {
+			Messages int `json:"messages"`
+		}
+		if err := json.Unmarshal([]byte(rig.HTTPGet(s.b, "http://"+s.srv.AdminAddr+"/api/v1/queues/"+queue)), &info); err != nil {
+			s.b.Fatal(err)
+		}
+		return info.Messages, count
+	})
 }
 
 // rejectMessages turns all messages into dead letters.
@@ -162,7 +167,7 @@ func (s *bulkBroker) rejectMessages() {
 	for range s.messageCount {
 		c.SendCommand("NACK", "id", c.ExpectFrame("MESSAGE").Get("ack"), "requeue", "false")
 	}
-	poll.True(s.b, "dead letters are missing", func() bool { return s.length("dlq.bulk") == s.messageCount })
+	s.waitForLength("dlq.bulk", s.messageCount)
 	c.SendWithReceipt("DISCONNECT")
 }
 

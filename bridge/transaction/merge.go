@@ -13,8 +13,8 @@ import (
 )
 
 // The record, the batches and the markers of a small transaction cost more than its messages. Small transactions that
-// arrive at the same moment are therefore merged into one. They must send to the same queues, so that no client waits
-// for a queue that only another client uses. If the merged transaction is rejected, each is committed by itself.
+// arrive at the same moment are therefore merged into one. They must use the same queues, so that no client waits for
+// a queue that only another client uses. If the merged transaction is rejected, each is committed by itself.
 
 const (
 	// maxSmallOperations and maxSmallBytes limit the messages and acks of a transaction that can be merged.
@@ -31,7 +31,7 @@ type mergedCommit struct {
 	err   error // set before done is closed
 }
 
-// mergeKey returns the queues to which tx sends, or "" if tx must be committed by itself.
+// mergeKey returns the queues that tx sends to and acks from, or "" if tx must be committed by itself.
 func (tx *Transaction) mergeKey() string {
 	// Two clients can hold the same message only if it has been delivered twice.
 	mayShareAcks := tx.IsAckOverdue || slices.ContainsFunc(tx.Acks, func(d stream.Delivery) bool { return d.Redelivered })
@@ -46,6 +46,10 @@ func (tx *Transaction) mergeKey() string {
 			return ""
 		}
 		channels = append(channels, s.Route.Channel)
+	}
+	for i := 0; i < len(tx.Acks) && len(tx.Sends) > 0; i++ {
+		source, _ := message.ParseAckSubject(tx.Acks[i].Reply)
+		channels = append(channels, source.Stream+" "+source.Consumer)
 	}
 	slices.Sort(channels)
 	return strings.Join(slices.Compact(channels), "\n")

@@ -2,6 +2,8 @@ package session
 
 import (
 	"errors"
+	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 
@@ -72,6 +74,12 @@ func (c *Conn) waitForBacklog() error {
 
 // storeBacklog stores one group after the other, until the backlog is empty.
 func (c *Conn) storeBacklog(b *sendBacklog) {
+	defer func() {
+		if p := recover(); p != nil { // The backlog stays in use, so no later frame takes effect.
+			c.log.Error("panic while storing messages", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			c.Abort()
+		}
+	}()
 	var sends []*pendingSend
 	for {
 		b.mu.Lock()

@@ -49,6 +49,9 @@ func (c *Conn) sendStatistics(f *frame.Frame, names []byte) error {
 	if err := c.rewriteReplyTo(f); err != nil {
 		return err
 	}
+	if err := c.waitForBacklog(); err != nil {
+		return err
+	}
 	queues, err := c.readStatistics(names)
 	if err != nil {
 		return err

@@ -6,9 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"iter"
-	"maps"
-	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,8 +22,9 @@ import (
 // single node instead writes all acks to its journal, as notes, and applies them after a crash. An ack is then safe
 // before JetStream has it, so package stream can hold back the one that would empty its queue.
 //
-// The key of a queue's note is its stream. The data has, for each ack, the sequence of the message (8 bytes) and its
-// timestamp (8), which tells it from a later message with that sequence. positions.go has the notes of subscriptions.
+// The key of a note is a noteKey. For a queue, the data has each ack: the sequence of the message (8 bytes), and its
+// timestamp (8), because a stream can use a sequence again after a power cut. positions.go has the notes of
+// subscriptions.
 
 const (
 	notedAckBytes = 16
@@ -34,14 +34,31 @@ const (
 	ackLogPruneInterval = 2 * time.Second
 )
 
+// noteKey names a queue's stream, or a consumer if that is not empty. It is stored as "<createdAt>/<stream>/<consumer>".
+type noteKey struct {
+	stream, consumer string
+	// createdAt is in Unix nanoseconds. It keeps a note from applying to a recreated or restored stream or consumer. A
+	// restored message has the same sequence and timestamp as the one that was acked.
+	createdAt int64
+}
+
+func (k noteKey) String() string { return fmt.Sprintf("%d/%s/%s", k.createdAt, k.stream, k.consumer) }
+
+func parseNoteKey(text string) (k noteKey) {
+	createdAt, names, _ := strings.Cut(text, "/")
+	k.createdAt, _ = strconv.ParseInt(createdAt, 10, 64) // No stream has the time 0.
+	k.stream, k.consumer, _ = strings.Cut(names, "/")
+	return k
+}
+
 // ackLog holds the notes that each new lap of the journal must repeat. It is safe for concurrent use.
 type ackLog struct {
 	stop      func() // ends the goroutines
 	positions positionSet
 
 	mu        sync.Mutex
-	entries   map[string]*logEntry // guarded by mu; by key
-	unwritten []*logEntry          // guarded by mu
+	entries   map[noteKey]*logEntry // guarded by mu
+	unwritten []*logEntry           // guarded by mu
 }
 
 // logEntry is a note whose first writtenBytes are in the journal.
@@ -50,39 +67,28 @@ type logEntry struct {
 	writtenBytes int
 }
 
-// HasAckLog reports whether NoteAck is available. It is on a single node that has a journal.
-func (b *Broker) HasAckLog() bool { return b.ackLog != nil }
+// HasAckLog reports whether NoteAck is available. It is on a single node that has a journal, until a sync fails.
+func (b *Broker) HasAckLog() bool { return b.ackLog != nil && b.syncer.Err() == nil }
 
 // NoteAck logs the ack of a queue's message. The note is on disk after 100 ms, or after NotifyWhenAcksSynced. It makes
-// the start after a crash delete the message. The caller must still send the ack. NoteAck does not block.
-func (b *Broker) NoteAck(stream string, seq uint64, storedAt time.Time) {
+// the start after a crash delete the message. The caller must still send the ack. Times are in Unix nanoseconds.
+func (b *Broker) NoteAck(stream string, streamCreatedAt int64, seq uint64, storedAt int64) {
 	l := b.ackLog
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	entry := l.change(stream)
+	entry := l.change(noteKey{stream: stream, createdAt: streamCreatedAt})
 	entry.Data = binary.LittleEndian.AppendUint64(entry.Data, seq)
-	entry.Data = binary.LittleEndian.AppendUint64(entry.Data, uint64(storedAt.UnixNano()))
+	entry.Data = binary.LittleEndian.AppendUint64(entry.Data, uint64(storedAt))
 }
 
 // NotifyWhenAcksSynced calls done when the notes of all earlier calls of NoteAck are on disk. done must not block.
 func (b *Broker) NotifyWhenAcksSynced(done func(error)) { b.syncer.NotifyWhenNoted(done) }
 
-// notedAcks yields the sequence and timestamp of each ack in the note of a queue.
-func notedAcks(data []byte) iter.Seq2[uint64, int64] {
-	return func(yield func(uint64, int64) bool) {
-		for ; len(data) >= notedAckBytes; data = data[notedAckBytes:] {
-			if !yield(binary.LittleEndian.Uint64(data), int64(binary.LittleEndian.Uint64(data[8:]))) {
-				return
-			}
-		}
-	}
-}
-
 // change returns the entry for key, to which the caller must add data. The caller holds l.mu.
-func (l *ackLog) change(key string) *logEntry {
+func (l *ackLog) change(key noteKey) *logEntry {
 	entry := l.entries[key]
 	if entry == nil {
-		entry = &logEntry{Note: fsync.Note{Key: key}}
+		entry = &logEntry{Note: fsync.Note{Key: key.String()}}
 		l.entries[key] = entry
 	}
 	if entry.writtenBytes == len(entry.Data) {
@@ -118,7 +124,7 @@ func (l *ackLog) hasUnwrittenNotes() bool {
 func (l *ackLog) listNotes() (notes []fsync.Note) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for entry := range maps.Values(l.entries) {
+	for _, entry := range l.entries {
 		notes = append(notes, entry.Note)
 	}
 	return notes
@@ -126,7 +132,8 @@ func (l *ackLog) listNotes() (notes []fsync.Note) {
 
 // openJournalWithAckLog opens the journal of a single node, and starts the ackLog if that succeeds.
 func (b *Broker) openJournalWithAckLog(memoryLimit int64) error {
-	l := &ackLog{entries: make(map[string]*logEntry)}
+	l := &ackLog{entries: make(map[noteKey]*logEntry)}
+	l.positions.byKey = make(map[noteKey]*notedPosition)
 	// A lap should outlast the blocks of the small queues. ReplayJournal reads both files into memory.
 	maxFileBytes := min(blockBudget(memoryLimit), defaultBlockBudget)
 	mayGrow := func(size int64) bool { return size <= maxFileBytes && b.checkRoomForJournal(2*maxFileBytes) == nil }
@@ -140,9 +147,7 @@ func (b *Broker) openJournalWithAckLog(memoryLimit int64) error {
 		cancel()
 		wg.Wait()
 	}
-	for interval, task := range map[time.Duration]func(){
-		ackLogWriteInterval: b.writeAckLog, ackLogPruneInterval: b.pruneAckLog, storeScanInterval: b.takeOverPositions,
-	} {
+	every := func(interval time.Duration, task func()) {
 		wg.Go(func() {
 			ticks := time.Tick(interval)
 			for awaitTick(ctx, ticks); ctx.Err() == nil; awaitTick(ctx, ticks) {
@@ -150,6 +155,9 @@ func (b *Broker) openJournalWithAckLog(memoryLimit int64) error {
 			}
 		})
 	}
+	every(ackLogWriteInterval, b.writeAckLog)
+	every(ackLogPruneInterval, b.pruneAckLog)
+	every(storeScanInterval, b.takeOverPositions)
 	return nil
 }
 
@@ -172,69 +180,66 @@ func (b *Broker) pruneAckLog() {
 			changes = append(changes, pruned{note, needed})
 		}
 	}
-	// After a failed sync, the journal is no longer written.
-	if len(changes) == 0 || b.syncer.Sync() != nil && b.syncer.Err() == nil {
+	// After a failed sync, the journal is no longer written. Without JetStream, all streams look deleted.
+	if len(changes) == 0 || !b.srv.JetStreamEnabled() || b.syncer.Sync() != nil && b.syncer.Err() == nil {
 		return
 	}
 	l := b.ackLog
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range changes {
-		entry := l.entries[c.Key]
+		key := parseNoteKey(c.Key)
+		entry := l.entries[key]
 		if entry.writtenBytes < len(c.Data) || !bytes.HasPrefix(entry.Data, c.Data) { // The position has changed.
 			continue
 		}
 		entry.Data = append(c.needed, entry.Data[len(c.Data):]...)
 		entry.writtenBytes -= len(c.Data) - len(c.needed)
 		if len(entry.Data) == 0 {
-			delete(l.entries, c.Key)
+			delete(l.entries, key)
 		}
 	}
 }
 
 // findNeededPart returns the data of a note without the changes that JetStream has made.
 func (b *Broker) findNeededPart(note fsync.Note) (needed []byte) {
-	if isPosition(note.Key) {
-		if slices.Equal(note.Data, savedPosition) {
-			return nil
-		}
+	if key := parseNoteKey(note.Key); key.consumer != "" && b.isPositionNeeded(key, note.Data) {
 		return note.Data
 	}
-	store := b.findOwnFileStore(note.Key)
-	if store == nil {
-		return nil
+	b.visitUnappliedAcks(note, func(_ server.StreamStore, ack []byte) { needed = append(needed, ack...) })
+	return needed
+}
+
+// visitUnappliedAcks calls visit for each ack in the note of a queue whose message is still stored.
+func (b *Broker) visitUnappliedAcks(note fsync.Note, visit func(store server.StreamStore, ack []byte)) {
+	key := parseNoteKey(note.Key)
+	store := b.findOwnFileStore(key.stream)
+	if files, exists := natsfields.AsStore(store); !exists || key.consumer != "" || files.CreatedAt().UnixNano() != key.createdAt {
+		return
 	}
-	var state server.StreamState
-	store.FastState(&state)
-	for ack := range slices.Chunk(note.Data, notedAckBytes) {
-		if seq := binary.LittleEndian.Uint64(ack); seq < state.FirstSeq {
+	var m server.StoreMsg
+	firstSeq := b.FirstSequence(key.stream)
+	for data := note.Data; len(data) >= notedAckBytes; data = data[notedAckBytes:] {
+		seq := binary.LittleEndian.Uint64(data)
+		if seq < firstSeq {
 			continue
-		} else if _, err := store.SubjectForSeq(seq); !errors.Is(err, server.ErrStoreMsgNotFound) {
-			needed = append(needed, ack...)
+		}
+		if _, err := store.LoadMsg(seq, &m); err == nil && natsfields.StoredAt(&m) == int64(binary.LittleEndian.Uint64(data[8:])) {
+			visit(store, data[:notedAckBytes])
 		}
 	}
-	return needed
 }
 
 // deleteAckedMessages applies the notes of queues.
 func (b *Broker) deleteAckedMessages(notes []fsync.Note) (err error) {
-	var m server.StoreMsg
+	if !b.srv.JetStreamEnabled() {
+		return errors.New("JetStream is disabled")
+	}
 	for _, note := range notes {
-		store := b.findOwnFileStore(note.Key)
-		if store == nil {
-			continue
-		}
-		var state server.StreamState
-		store.FastState(&state)
-		for seq, storedAt := range notedAcks(note.Data) {
-			if seq < state.FirstSeq {
-				continue
-			}
-			if _, loadErr := store.LoadMsg(seq, &m); loadErr == nil && natsfields.StoredAt(&m) == storedAt {
-				_, removeErr := store.RemoveMsg(seq)
-				err = errors.Join(err, removeErr)
-			}
-		}
+		b.visitUnappliedAcks(note, func(store server.StreamStore, ack []byte) {
+			_, removeErr := store.RemoveMsg(binary.LittleEndian.Uint64(ack))
+			err = errors.Join(err, removeErr)
+		})
 	}
 	return err
 }
@@ -260,6 +265,9 @@ func (b *Broker) closeAckLog() {
 	l.stop()
 	l.notePositions()
 	notes := l.listNotes()
+	if len(notes) == 0 {
+		return
+	}
 	if err := errors.Join(nodestore.WritePositions(b.storeDir, decodePositions(notes)), b.deleteAckedMessages(notes)); err != nil {
 		b.log.Warn("failed to save acknowledgments; the next start tries again", "err", err)
 		return

@@ -76,7 +76,7 @@ func (c *Client) Ack(d Delivery) error {
 // receives the joined errors and must not block.
 //
 // If the node has a log of acks, the acks of queues are then on disk, with all their earlier acks, and the last one may
-// be held back. Any other ack has been confirmed by JetStream.
+// be held back. Any other ack has been confirmed by JetStream. A failed disk is no error, so that queues can be emptied.
 func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	if !c.cfg.Broker.HasAckLog() || !slices.ContainsFunc(deliveries, func(d Delivery) bool { return d.isInQueue() }) {
 		c.ApplyAcks(deliveries, done)
@@ -84,7 +84,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	}
 	done = CallAfterNResults(2, done)
 	c.ApplyAcks(deliveries, done)
-	c.cfg.Broker.NotifyWhenAcksSynced(func(error) { done(nil) }) // Consumers can empty the queues of a failed disk.
+	c.cfg.Broker.NotifyWhenAcksSynced(func(error) { done(nil) })
 }
 
 // ApplyAcks is like AckWithConfirmation, but does not wait for the disk. It is for acks that are in a redo record.
@@ -121,7 +121,7 @@ func (c *Client) recordAck(d *Delivery) {
 	st := d.subscription.stream
 	st.heldAcks.extendRun(d)
 	if c.cfg.Broker.HasAckLog() {
-		c.cfg.Broker.NoteAck(st.Name, d.Sequence, time.Unix(0, d.storedAt))
+		c.cfg.Broker.NoteAck(st.Name, st.createdAtNanos.Load(), d.Sequence, d.storedAt)
 	}
 }
 

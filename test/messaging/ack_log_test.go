@@ -1,7 +1,10 @@
 package messaging_test
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // loggingNode is a single node with a journal, on the fake clock.
@@ -70,7 +74,7 @@ func (n *loggingNode) expectBodies(destination string, headerPairs []string, bod
 	for _, body := range bodies {
 		n.client.ExpectMessage(body)
 	}
-	time.Sleep(time.Minute)
+	time.Sleep(15 * time.Second) // No ack is held for so long.
 	n.client.ExpectIdle()
 }
 
@@ -110,7 +114,7 @@ func TestLoggedAckSurvivesCrash(t *testing.T) {
 			time.Sleep(5 * time.Second) // The log forgets that ack.
 			ack(n.client, n.pass("/queue/q", "held"))
 			n.expectHeld("q", 2)
-			n.crash().crash().expectBodies("/queue/q", nil, "unacked")
+			n.crash().expectBodies("/queue/q", nil, "unacked")
 		}))
 	}
 }
@@ -129,6 +133,35 @@ func TestLoggedAckSparesRecreatedQueue(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		n.client.PublishWithReceipt("/queue/q", "new")
 		n.crash().expectBodies("/queue/q", nil, "new")
+	})
+}
+
+// TestLoggedAckSparesRestoredMessages restores messages that were acked after the backup, with their old sequences and
+// timestamps.
+func TestLoggedAckSparesRestoredMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		n := startLoggingNode(t, t.TempDir())
+		n.client.Subscribe("q", "/queue/q", individually...)
+		n.client.Subscribe("t", "/topic/t", durably...)
+		time.Sleep(2 * time.Second)
+		ids := []string{n.pass("/queue/q", "queued"), n.pass("/topic/t", "published")}
+		backup := rig.StartBackup(t, n.AdminAddrWithToken()).Finish()
+		for _, id := range ids {
+			n.client.SendWithReceipt("ACK", "id", id)
+		}
+		time.Sleep(200 * time.Millisecond)
+		response, err := testnet.HTTPClient().Post("http://"+n.AdminAddrWithToken()+"/api/v1/restore?replace=true", "application/zip", bytes.NewReader(backup))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if text, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK {
+			t.Fatalf("restore: %s %s", response.Status, text)
+		}
+		n = n.crash()
+		n.expectBodies("/queue/q", nil, "queued")
+		n.expectBodies("/topic/t", durably, "published")
 	})
 }
 

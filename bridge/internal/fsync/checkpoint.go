@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
+	"time"
 )
 
 const (
@@ -126,10 +128,21 @@ func (a *asyncSyncer) syncPaths(paths []string) error {
 			if slices.Contains(syncedIndexes, i) {
 				continue
 			}
-			if err := withFile(path, syncFully); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := syncWhenPossible(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// syncWhenPossible syncs a file fully. It waits for a free file descriptor, because any error ends the journal.
+func syncWhenPossible(path string) error {
+	const retryInterval, timeout = 10 * time.Millisecond, 10 * time.Second
+	for deadline := time.Now().Add(timeout); ; time.Sleep(retryInterval) {
+		err := withFile(path, syncFully)
+		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) || time.Now().After(deadline) {
+			return err
+		}
+	}
 }

@@ -116,7 +116,7 @@ func (p Position) StopWriting() {
 type PositionChange struct {
 	// Content is what the file should hold. It is nil unless that has changed since the last call.
 	Content []byte
-	// IsSaved is true if the store has written the file itself, or is closed.
+	// IsSaved is true if the store has written the file itself. IsClosed is true if it was stopped or deleted.
 	IsSaved, IsClosed bool
 }
 
@@ -125,7 +125,7 @@ func (p Position) TakeChange() (change PositionChange) {
 	positionMu.in(p.files).Lock()
 	requests := *positionRequests.in(p.files)
 	change.IsClosed = *positionStopped.in(p.files) == nil
-	change.IsSaved = change.IsClosed || !*positionIsDirty.in(p.files)
+	change.IsSaved = !*positionIsDirty.in(p.files)
 	positionMu.in(p.files).Unlock()
 	select {
 	case <-requests:

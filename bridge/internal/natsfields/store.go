@@ -20,6 +20,9 @@ func AsStore(store any) (Store, bool) {
 // the map.
 func (s Store) Labels() map[string]string { return storeInfo.readLocked(s.files, storeMu).Metadata }
 
+// CreatedAt returns when the stream was created or restored.
+func (s Store) CreatedAt() time.Time { return storeInfo.readLocked(s.files, storeMu).Created }
+
 // Dir returns the directory of the store.
 func (s Store) Dir() string { return storeConfig.readLocked(s.files, storeMu).StoreDir }
 

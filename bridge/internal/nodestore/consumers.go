@@ -62,19 +62,26 @@ func DiscardConsumerStates(dir string) error {
 // discardDeliveries moves the consumer whose state file is at path back to its ack floor, if it has unacked messages.
 func discardDeliveries(path string) error {
 	data, err := os.ReadFile(path)
+	if state := decodeConsumerState(data); state.unackedCount > 0 {
+		return fsync.WriteFile(path, encodeConsumerState(state.ackedCount, state.ackedSeq))
+	}
+	return err
+}
+
+// consumerState is the start of a consumer's state file. The counts of the two positions are in deliveries.
+type consumerState struct{ ackedCount, ackedSeq, deliveredCount, deliveredSeq, unackedCount uint64 }
+
+// decodeConsumerState returns the zero state for a damaged file, which NATS reports itself.
+func decodeConsumerState(data []byte) (s consumerState) {
 	rest, isKnown := bytes.CutPrefix(data, consumerStateHeader)
-	if !isKnown {
-		return err
-	}
-	var fields [5]uint64 // the acked and the delivered position, and the number of unacked messages
 	reader := bytes.NewReader(rest)
-	for i := 0; i < len(fields) && err == nil; i++ {
-		fields[i], err = binary.ReadUvarint(reader)
+	for _, field := range []*uint64{&s.ackedCount, &s.ackedSeq, &s.deliveredCount, &s.deliveredSeq, &s.unackedCount} {
+		var err error
+		if *field, err = binary.ReadUvarint(reader); err != nil || !isKnown {
+			return consumerState{}
+		}
 	}
-	if err != nil || fields[4] == 0 {
-		return nil // NATS reports a damaged file itself.
-	}
-	return fsync.WriteFile(path, encodeConsumerState(fields[0], fields[1]))
+	return s
 }
 
 // consumerStateHeader is the magic number and the version of a consumer's state file.

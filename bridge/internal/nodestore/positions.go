@@ -2,6 +2,7 @@ package nodestore
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -39,32 +40,45 @@ func RestorePositions(dir string, log *slog.Logger) (err error) {
 	return err
 }
 
-// Position is the content of o.dat for the consumer that was created at CreatedAt.
+// Position is the content of o.dat for the consumer that was created at CreatedAt, in Unix nanoseconds.
 type Position struct {
 	Stream, Consumer string
-	CreatedAt        time.Time
+	CreatedAt        int64
 	Content          []byte
 }
 
-// ConsumerCreationTime returns when a consumer in the data directory dir was created, or false if that cannot be read.
-func ConsumerCreationTime(dir, stream, consumer string) (_ time.Time, isKnown bool) {
+// ConsumerCreationTime returns when an unencrypted consumer in the data directory dir was created, in Unix nanoseconds.
+// The result is 0 if there is no such consumer.
+func ConsumerCreationTime(dir, stream, consumer string) (int64, error) {
+	consumerDir := filepath.Join(streamPath(dir, stream), "obs", consumer)
 	var description struct{ Created time.Time }
-	isKnown = readDescription(filepath.Join(streamPath(dir, stream), "obs", consumer), &description)
-	return description.Created, isKnown
+	if readDescription(consumerDir, &description) {
+		return description.Created.UnixNano(), nil
+	}
+	if exists(filepath.Join(consumerDir, "meta.inf")) {
+		return 0, fmt.Errorf("cannot read the settings in %s", consumerDir)
+	}
+	return 0, nil
 }
 
-// WritePositions durably replaces the positions of those consumers in the data directory dir that still exist. The
-// server must not be writing them.
+// WritePositions durably replaces the positions of those consumers in the data directory dir that still exist, unless
+// their files are further ahead. The server must not be writing them.
 func WritePositions(dir string, positions []Position) error {
 	const maxParallelWrites = 64 // They share the commits of the file system's journal.
 	var writes errgroup.Group
 	writes.SetLimit(maxParallelWrites)
 	for _, p := range positions {
 		writes.Go(func() error {
-			if createdAt, _ := ConsumerCreationTime(dir, p.Stream, p.Consumer); !createdAt.Equal(p.CreatedAt) {
-				return nil
+			if createdAt, err := ConsumerCreationTime(dir, p.Stream, p.Consumer); createdAt != p.CreatedAt {
+				return err
 			}
-			return fsync.WriteFile(filepath.Join(streamPath(dir, p.Stream), "obs", p.Consumer, "o.dat"), p.Content)
+			path := filepath.Join(streamPath(dir, p.Stream), "obs", p.Consumer, "o.dat")
+			saved, _ := os.ReadFile(path) // A missing file is not ahead.
+			if old, noted := decodeConsumerState(saved), decodeConsumerState(p.Content); old.ackedCount > noted.ackedCount ||
+				old.deliveredCount > noted.deliveredCount {
+				return nil // The journal has failed, and the node has gone on without it.
+			}
+			return fsync.WriteFile(path, p.Content)
 		})
 	}
 	return writes.Wait()

@@ -142,7 +142,9 @@ func (b *buffer) resize(size, frameSize int) error {
 	if err := b.reserveMemory(size, frameSize); err != nil {
 		return err
 	}
+	old := b.data
 	b.data, b.start, b.end = newBuffer(size, b.data[b.start:b.end]), 0, b.end-b.start
+	freeBuffer(old)
 	return nil
 }
 

@@ -47,9 +47,10 @@ const inboxIDLength = 10
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	reconnectGuard *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
-	denials        *denialTracker  // records permission errors; nil for an in-process connection
-	barrier        *barrier        // extends each flush to the other nodes; nil outside of the embedded cluster
+	reconnectGuard  *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
+	denials         *denialTracker  // records permission errors; nil for an in-process connection
+	barrier         *barrier        // extends each flush to the other nodes; nil outside of the embedded cluster
+	firstMaxPayload int64
 	// nodeLostAt is when a node of the embedded cluster last became unreachable, or nil.
 	nodeLostAt atomic.Pointer[time.Time]
 
@@ -61,6 +62,10 @@ type Conn struct {
 	// immediately.
 	holdResponseUntilSynced func(m *nats.Msg, ticket fsync.Ticket, releaseResponse func(error))
 	heldResponseCount       atomic.Int64 // number of responses delayed by holdResponseUntilSynced
+
+	// largePublishMu makes the publishers of large messages wait for each other before they wait for the connection. A
+	// small message then waits for one of them, and not for all.
+	largePublishMu sync.Mutex
 
 	flusher         flusher
 	requests        requestTable
@@ -88,6 +93,7 @@ func newConn(timeout time.Duration) *Conn {
 
 func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
+	c.firstMaxPayload = nc.MaxPayload()
 	// The inbox prefix must not be the usual "_INBOX", because natstomp treats a message with such a reply subject as a
 	// request. Subscribers of a stored topic would then see this internal inbox in the reply-to header.
 	c.requests.inboxPrefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
@@ -146,16 +152,31 @@ func (c *Conn) isAborted() bool {
 	}
 }
 
+// MaxPayload is like nats.Conn.MaxPayload. On an in-process connection, it does not wait for a publish.
+func (c *Conn) MaxPayload() int64 {
+	if c.reconnectGuard == nil {
+		return c.firstMaxPayload
+	}
+	return c.Conn.MaxPayload()
+}
+
 // Publish is like nats.Conn.Publish, but returns ErrUnavailable if the network connection fails.
 func (c *Conn) Publish(subject string, data []byte) error {
 	return mapPublishError(c.Conn.Publish(subject, data))
 }
+
+// minLargePublishBytes is the size of a body from which PublishMsg takes Conn.largePublishMu.
+const minLargePublishBytes = 8 << 10
 
 // PublishMsg is like nats.Conn.PublishMsg, but returns ErrUnavailable if the network connection fails. It returns
 // ErrTooLarge if the subjects of m would make the server close the connection.
 func (c *Conn) PublishMsg(m *nats.Msg) error {
 	if len(m.Subject)+len(m.Reply) > maxPublishSubjectBytes {
 		return ErrTooLarge
+	}
+	if len(m.Data) >= minLargePublishBytes {
+		c.largePublishMu.Lock()
+		defer c.largePublishMu.Unlock()
 	}
 	return mapPublishError(c.Conn.PublishMsg(m))
 }

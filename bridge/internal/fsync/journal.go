@@ -44,8 +44,9 @@ const (
 	newBlockOffset, noteOffset = -1, -2
 	// anchorBytes is the size of JetStream's smallest record.
 	anchorBytes = 30
-	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly.
-	maxTailBytes, maxBatchBytes = 64 << 10, 4 << 20
+	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly: the three writes in
+	// a row take about as long as maxTailBytes do.
+	maxTailBytes, maxBatchBytes = 128 << 10, 4 << 20
 )
 
 // fileID identifies a file. The inode alone would not, because file systems reuse it at once. createdAt is in

@@ -34,7 +34,7 @@ const (
 	ackLogPruneInterval = 2 * time.Second
 )
 
-// noteKey names a queue's stream, or a consumer if that is not empty. It is stored as "<createdAt>/<stream>/<consumer>".
+// noteKey names the stream of a queue, or the consumer of a durable subscription. It is stored as its String.
 type noteKey struct {
 	stream, consumer string
 	// createdAt is in Unix nanoseconds. It keeps a note from applying to a recreated or restored stream or consumer. A

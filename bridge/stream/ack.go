@@ -76,7 +76,8 @@ func (c *Client) Ack(d Delivery) error {
 // receives the joined errors and must not block.
 //
 // If the node has a log of acks, the acks of queues are then on disk, with all their earlier acks, and the last one may
-// be held back. Any other ack has been confirmed by JetStream. A failed disk is no error, so that queues can be emptied.
+// be held back. Any other ack has been confirmed by JetStream. A failed disk is no error, so that queues can be
+// emptied.
 func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	if !c.cfg.Broker.HasAckLog() || !slices.ContainsFunc(deliveries, func(d Delivery) bool { return d.isInQueue() }) {
 		c.ApplyAcks(deliveries, done)

@@ -44,8 +44,8 @@ const (
 	newBlockOffset, noteOffset = -1, -2
 	// anchorBytes is the size of JetStream's smallest record.
 	anchorBytes = 30
-	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly: the three writes in
-	// a row take about as long as maxTailBytes do.
+	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly: three writes
+	// in a row take about as long as maxTailBytes do.
 	maxTailBytes, maxBatchBytes = 128 << 10, 4 << 20
 )
 

@@ -40,8 +40,8 @@ type heldAcks struct {
 	isCluster bool
 	// mu guards the fields below. It is held while the acks are published, so that no later request overtakes them.
 	mu        sync.Mutex
-	newest    messageID // of the last ack that has been held
-	maxSeq    uint64    // the highest sequence whose ack has been held
+	newest    AckedMessage // of the last ack that has been held
+	maxSeq    uint64       // the highest sequence whose ack has been held
 	subjects  []string
 	bodyBytes int
 	ackedAt   time.Time   // when the last ack came that could be held
@@ -50,27 +50,24 @@ type heldAcks struct {
 	isCollecting, keepsNewest bool
 	// settled is closed when JetStream has applied the acks of the latest sendConfirmed, or is overdue. It may be nil.
 	settled <-chan struct{}
+	// awaited is the message that startRemoval has last returned.
+	awaited      AckedMessage
+	awaitedUntil time.Time
 
 	emptiedAt  time.Time // when isEmptyingDue last returned true
 	ackedBytes int       // since emptiedAt
 
 	// The latest acks were for the consecutive messages from runStart to runEnd.
-	runStart messageID
+	runStart AckedMessage
 	runEnd   uint64
-}
-
-// messageID tells a message from one with the same sequence in a recreated stream.
-type messageID struct {
-	seq      uint64
-	storedAt int64
 }
 
 // extendRun records any ack of the queue.
 func (h *heldAcks) extendRun(d *Delivery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if d.Sequence != h.runEnd+1 || h.runStart.storedAt < d.subscription.stream.recreatedAtNanos.Load() {
-		h.runStart = messageID{d.Sequence, d.storedAt}
+	if d.Sequence != h.runEnd+1 || h.runStart.StoredAt < d.subscription.stream.recreatedAtNanos.Load() {
+		h.runStart = AckedMessage{d.Sequence, d.storedAt}
 	}
 	h.runEnd = d.Sequence
 }
@@ -79,7 +76,7 @@ func (h *heldAcks) extendRun(d *Delivery) {
 func (st *Stream) wasAckHeld(d *Delivery) bool {
 	st.heldAcks.mu.Lock()
 	defer st.heldAcks.mu.Unlock()
-	return st.heldAcks.newest == messageID{d.Sequence, d.storedAt}
+	return st.heldAcks.newest == AckedMessage{d.Sequence, d.storedAt}
 }
 
 // holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
@@ -110,7 +107,7 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	}
 	h.subjects = append(h.subjects, d.Reply)
 	h.bodyBytes += d.Size
-	h.newest = messageID{d.Sequence, d.storedAt}
+	h.newest = AckedMessage{d.Sequence, d.storedAt}
 	h.maxSeq = max(h.maxSeq, d.Sequence)
 	return true
 }
@@ -121,7 +118,7 @@ func (st *Stream) areOldestAcked(d *Delivery) func() bool {
 	seq := d.Sequence
 	return func() bool {
 		h := &st.heldAcks
-		return h.runEnd == seq && st.client.cfg.Broker.FirstSequence(st.Name) >= h.runStart.seq
+		return h.runEnd == seq && st.client.cfg.Broker.FirstSequence(st.Name) >= h.runStart.Sequence
 	}
 }
 

@@ -107,14 +107,9 @@ func (c *Client) deleteAckedAsync(ackSubject string, onDeleted func()) {
 		}
 		ctx, cancel := c.WithTimeout(electionCheckInterval)
 		defer cancel()
-		var response struct {
-			broker.APIResponse
-			Message struct{ Time time.Time }
-		}
-		request := map[string]any{"seq": info.Sequence}
-		err := c.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+info.Stream, request, &response)
-		if err == nil && response.Message.Time.Equal(info.StoredAt) { // A recreated queue uses the same sequences.
-			request["no_erase"] = true
+		isStored, err := c.isStillStored(ctx, info.Stream, AckedMessage{info.Sequence, info.StoredAt.UnixNano()})
+		if isStored {
+			request := map[string]any{"seq": info.Sequence, "no_erase": true}
 			err = c.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+info.Stream, request, &broker.APIResponse{})
 		}
 		if err == nil || errors.Is(err, jetstream.ErrMsgNotFound) {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/message"
 )
@@ -19,9 +20,20 @@ import (
 // confirmed. A list of streams is corrected instead. Streams are listed as often as once a second, and settling them
 // all would replace the file of every active queue each time.
 
-// heldAcksSubject carries a request to the other nodes of a cluster. With the name of a stream, they settle it. Without
-// a name, they respond with a heldAcksSummary for each stream, as a JSON object.
+// heldAcksSubject carries a request to the other nodes of a cluster. With the name of a stream, they send its held acks
+// and respond with a pendingRemoval. Without a name, they respond with a heldAcksSummary for each stream. Both are JSON.
 const heldAcksSubject = "_natstomp.held_acks"
+
+// maxRemovalTime limits the wait for a pendingRemoval, because an ack is lost if its consumer has no leader.
+const maxRemovalTime = 2 * time.Second
+
+// pendingRemoval is the message of the last ack that a node has held. In a cluster, the confirmation of an ack does not
+// mean that the message is gone: the stream's leader removes it with a Raft entry of its own.
+type pendingRemoval struct {
+	AckedMessage
+	// TimeLeft is how long the removal may still be awaited.
+	TimeLeft time.Duration `json:"left"`
+}
 
 // heldAcksSummary describes the acks of one stream that a node holds, or has recently held.
 type heldAcksSummary struct {
@@ -38,10 +50,61 @@ func (c *Client) settleHeldAcks(apiSubject string) {
 		c.settleNamed(token)
 	}
 	for _, request := range []string{"STREAM.INFO.", "STREAM.DELETE."} {
-		if _, name, _ := strings.Cut(apiSubject, request); strings.HasPrefix(name, fsync.QueueStreamPrefix) {
-			c.cfg.Broker.AskNodes(heldAcksSubject, []byte(name), maxClusterSettleTime)
+		if _, name, _ := strings.Cut(apiSubject, request); strings.HasPrefix(name, fsync.QueueStreamPrefix) && c.cfg.Broker.IsCluster() {
+			c.settleOnAllNodes(name)
 		}
 	}
+}
+
+// settleOnAllNodes makes each node send its held acks of a stream, and waits until their messages are gone.
+func (c *Client) settleOnAllNodes(streamName string) {
+	removals := []pendingRemoval{c.startRemoval(streamName)}
+	for _, response := range c.cfg.Broker.AskNodes(heldAcksSubject, []byte(streamName), maxClusterSettleTime) {
+		var removal pendingRemoval
+		_ = json.Unmarshal(response, &removal) // An invalid response has no time left.
+		removals = append(removals, removal)
+	}
+	removals = slices.DeleteFunc(removals, func(r pendingRemoval) bool { return r.TimeLeft <= 0 })
+	InParallel(removals, func(r pendingRemoval) { c.awaitRemoval(streamName, r) })
+}
+
+// startRemoval sends the held acks of a stream. The time for a removal starts with the first call that returns it.
+func (c *Client) startRemoval(streamName string) pendingRemoval {
+	st, exists := c.streams.Load(streamName)
+	if !exists {
+		return pendingRemoval{}
+	}
+	h := &st.(*Stream).heldAcks
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.send(c)
+	if h.awaited != h.newest {
+		h.awaited = h.newest
+		h.awaitedUntil = time.Now().Add(maxRemovalTime)
+	}
+	return pendingRemoval{h.newest, time.Until(h.awaitedUntil)}
+}
+
+// awaitRemoval returns when the stream's leader no longer has the message, or cannot tell, or the time is up.
+func (c *Client) awaitRemoval(streamName string, r pendingRemoval) {
+	ctx, cancel := c.WithTimeout(r.TimeLeft)
+	defer cancel()
+	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		if isStored, _ := c.isStillStored(ctx, streamName, r.AckedMessage); !isStored {
+			return
+		}
+		c.Sleep(pause)
+	}
+}
+
+// isStillStored asks the stream's leader for a message. It returns false with any error.
+func (c *Client) isStillStored(ctx context.Context, streamName string, m AckedMessage) (bool, error) {
+	var response struct {
+		broker.APIResponse
+		Message struct{ Time time.Time }
+	}
+	err := c.cfg.Broker.CallAPI(ctx, "STREAM.MSG.GET."+streamName, map[string]any{"seq": m.Sequence}, &response)
+	return err == nil && response.Message.Time.UnixNano() == m.StoredAt, err
 }
 
 func (c *Client) settleNamed(streamName string) {
@@ -72,7 +135,7 @@ func (c *Client) respondWithHeldAcks(m *nats.Msg) {
 	isStarted := c.StartGoroutine(func() {
 		var response []byte
 		if len(m.Data) > 0 {
-			c.settleNamed(string(m.Data))
+			response, _ = json.Marshal(c.startRemoval(string(m.Data))) // The struct can always be encoded.
 		} else {
 			response, _ = json.Marshal(c.summarizeHeldAcks()) // The map can always be encoded.
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -224,7 +225,10 @@ func (b *Broker) visitUnappliedAcks(note fsync.Note, visit func(store server.Str
 		if seq < firstSeq {
 			continue
 		}
-		if _, err := store.LoadMsg(seq, &m); err == nil && natsfields.StoredAt(&m) == int64(binary.LittleEndian.Uint64(data[8:])) {
+		if _, err := store.LoadMsg(seq, &m); err != nil {
+			continue
+		}
+		if _, _, _, storedAt := natsfields.ReadMessage(&m); storedAt == int64(binary.LittleEndian.Uint64(data[8:])) {
 			visit(store, data[:notedAckBytes])
 		}
 	}
@@ -249,8 +253,8 @@ func (b *Broker) replayAcks() error {
 	if len(b.replayedNotes) == 0 {
 		return nil
 	}
-	if err := errors.Join(b.deleteAckedMessages(b.replayedNotes), b.Sync()); err != nil { // The disk may be full.
-		b.log.Warn("failed to repeat the acknowledgments in the journal; their messages may be delivered again", "err", err)
+	if err := errors.Join(b.deleteAckedMessages(b.replayedNotes), b.Sync()); err != nil {
+		return b.newReplayError(err)
 	}
 	b.replayedNotes = nil
 	if err := fsync.DiscardNotes(jetStreamDir(b.storeDir)); err != nil {
@@ -259,7 +263,14 @@ func (b *Broker) replayAcks() error {
 	return nil
 }
 
-// closeAckLog applies the notes before the server stops, which would write the positions one after another.
+// newReplayError explains why the node does not start if the notes of the last run cannot be applied.
+func (b *Broker) newReplayError(cause error) error {
+	return fmt.Errorf("nats.embedded.store_dir: restoring the acknowledgments of the last run: %w; free some space or repair the disk, "+
+		"or delete %s to have their messages delivered again", cause, filepath.Join(jetStreamDir(b.storeDir), fsync.NotesPath))
+}
+
+// closeAckLog applies the notes before the server stops, which would write the positions one after another. The notes
+// stay in the journal until Syncer.Stop has synced those changes.
 func (b *Broker) closeAckLog() {
 	l := b.ackLog
 	l.stop()

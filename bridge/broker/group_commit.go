@@ -39,8 +39,8 @@ func (b *Broker) inspectStore(e nodestore.Encryption) (err error) {
 	if b.replayedNotes, err = fsync.ReplayJournal(jetStreamDir(b.storeDir), b.log); err != nil {
 		return fmt.Errorf("nats.embedded.store_dir: replaying the journal: %w", err)
 	}
-	if err := nodestore.WritePositions(b.storeDir, decodePositions(b.replayedNotes)); err != nil { // The disk may be full.
-		b.log.Warn("failed to repeat the acknowledgments in the journal; their messages may be delivered again", "err", err)
+	if err := nodestore.WritePositions(b.storeDir, decodePositions(b.replayedNotes)); err != nil {
+		return b.newReplayError(err)
 	}
 	if hasCrashed {
 		if b.streamsToRepair, err = nodestore.PrepareAfterCrash(b.storeDir); err != nil {

@@ -21,7 +21,7 @@ import (
 // all would replace the file of every active queue each time.
 
 // heldAcksSubject carries a request to the other nodes of a cluster. With the name of a stream, they send its held acks
-// and respond with a pendingRemoval. Without a name, they respond with a heldAcksSummary for each stream. Both are JSON.
+// and respond with a pendingRemoval. Without one, they respond with a heldAcksSummary for each stream. Both are JSON.
 const heldAcksSubject = "_natstomp.held_acks"
 
 // maxRemovalTime limits the wait for a pendingRemoval, because an ack is lost if its consumer has no leader.

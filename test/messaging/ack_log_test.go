@@ -50,13 +50,19 @@ func startLoggingNode(t *testing.T, dir string) *loggingNode {
 // crash stops the node, and starts another one on the files that it had before.
 func (n *loggingNode) crash() *loggingNode {
 	n.t.Helper()
+	return startLoggingNode(n.t, n.stopWithCopy())
+}
+
+// stopWithCopy stops the node, and returns a copy of the data directory that it had before.
+func (n *loggingNode) stopWithCopy() string {
+	n.t.Helper()
 	bubble.Settle()
 	dir := n.t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(n.dir)); err != nil {
 		n.t.Fatal(err)
 	}
 	n.Stop()
-	return startLoggingNode(n.t, dir)
+	return dir
 }
 
 // pass sends a message to a destination to which the client is subscribed, and returns its ack ID.
@@ -257,6 +263,33 @@ func TestLoggedPositionSurvives(t *testing.T) {
 		}
 		startLoggingNode(t, n.dir).expectBodies("/topic/t", durably, "unacked")
 	}))
+}
+
+// TestStartWaitsForLoggedPosition blocks the file through which a position is written after a crash.
+func TestStartWaitsForLoggedPosition(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		n, path := startSubscription(t)
+		dir := n.stopWithCopy()
+		obstacle := filepath.Join(dir, strings.TrimPrefix(path, n.dir)+".new")
+		if err := os.Mkdir(obstacle, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		srv, err := connector.New(rig.Config(dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := srv.Start(t.Context()); err == nil {
+			rig.Shutdown(t, srv)
+			t.Fatal("the node has started without the position")
+		} else if !strings.Contains(err.Error(), obstacle) || !strings.Contains(err.Error(), "journal.notes") {
+			t.Errorf("got %q, want the cause and the way out", err)
+		}
+		if err := os.Remove(obstacle); err != nil {
+			t.Fatal(err)
+		}
+		startLoggingNode(t, dir).expectBodies("/topic/t", durably, "unacked")
+	})
 }
 
 // TestLoggedPositionYieldsToReset moves a subscription back through NATS, which writes the position by itself.

@@ -74,9 +74,7 @@ func replayFiles(dir string, log *slog.Logger, notes []Note, paths ...string) ([
 	for _, lap := range laps {
 		notes = append(notes, lap.notes...)
 	}
-	if err := saveNotes(dir, notes); err != nil { // A start must work on a full disk.
-		log.Warn("failed to save the acknowledgments in the journal; they are undone if this start fails", "err", err)
-	}
+	areNotesSaved := saveNotes(dir, notes) == nil
 	for _, lap := range laps { // The older lap must not outlast the one that cancels its tails.
 		if lap.isDamaged {
 			err = keepDamagedJournal(dir, lap.path)
@@ -90,7 +88,10 @@ func replayFiles(dir string, log *slog.Logger, notes []Note, paths ...string) ([
 			log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", lap.path)
 		}
 	}
-	return notes, nil
+	if !areNotesSaved { // On a full disk, they need the room of the journal.
+		err = saveNotes(dir, notes)
+	}
+	return notes, err
 }
 
 // readLaps returns the content of the journal files that exist, oldest first.

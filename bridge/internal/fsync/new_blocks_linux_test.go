@@ -211,7 +211,7 @@ func TestNeededNotesOutliveLaps(t *testing.T) {
 
 	must(t, jt.Stop())
 	expectNotes(jt.dir, kept)
-	must(t, os.Truncate(filepath.Join(jt.dir, notesPath), 20))
+	must(t, os.Truncate(filepath.Join(jt.dir, NotesPath), 20))
 	expectNotes(jt.dir)
 	if _, err := os.Stat(filepath.Join(jt.dir, DamagedJournalPath)); err != nil {
 		t.Errorf("the damaged notes are not reported: %v", err)

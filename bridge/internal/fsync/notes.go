@@ -7,8 +7,9 @@ import (
 	"path/filepath"
 )
 
-// notesPath is the file that keeps the notes from ReplayJournal until DiscardNotes. It holds one batch.
-const notesPath = journalPath + ".notes"
+// NotesPath is the file that keeps the notes from ReplayJournal until DiscardNotes. It holds one batch. The path is
+// relative to the "jetstream" directory.
+const NotesPath = journalPath + ".notes"
 
 // Note records a change that JetStream has not put on disk yet. Only its source knows what it means.
 type Note struct {
@@ -44,12 +45,12 @@ func saveNotes(dir string, notes []Note) error {
 	for _, n := range notes {
 		r.addNote(n)
 	}
-	return WriteFile(filepath.Join(dir, notesPath), sealBatch(r.batch, 0))
+	return WriteFile(filepath.Join(dir, NotesPath), sealBatch(r.batch, 0))
 }
 
 // readSavedNotes returns the notes of saveNotes. It moves a damaged file to DamagedJournalPath.
 func readSavedNotes(dir string) ([]Note, error) {
-	path := filepath.Join(dir, notesPath)
+	path := filepath.Join(dir, NotesPath)
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -66,7 +67,7 @@ func readSavedNotes(dir string) ([]Note, error) {
 
 // DiscardNotes keeps later calls of ReplayJournal from returning the same notes. Their changes must be on disk.
 func DiscardNotes(dir string) error {
-	if err := removeJournal(filepath.Join(dir, notesPath)); !errors.Is(err, fs.ErrNotExist) {
+	if err := removeJournal(filepath.Join(dir, NotesPath)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -77,9 +77,6 @@ func (s Store) SetSyncInterval(interval time.Duration) {
 	config.SyncInterval = interval
 }
 
-// StoredAt returns the timestamp of a message that a store has loaded, in Unix nanoseconds.
-func StoredAt(m *server.StoreMsg) int64 { return *messageStoredAt.in(m) }
-
 // ReadMessage returns the parts of a message that a store has loaded. The slices belong to m, and storedAt is in Unix
 // nanoseconds. Check must have returned nil.
 func ReadMessage(m *server.StoreMsg) (subject string, header, body []byte, storedAt int64) {

@@ -1,8 +1,9 @@
 package nodestore
 
 import (
+	"encoding/json"
 	"errors"
-	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -48,17 +49,17 @@ type Position struct {
 }
 
 // ConsumerCreationTime returns when an unencrypted consumer in the data directory dir was created, in Unix nanoseconds.
-// The result is 0 if there is no such consumer.
+// The result is 0 if there is no such consumer, or if its settings are damaged, so that the server ignores it.
 func ConsumerCreationTime(dir, stream, consumer string) (int64, error) {
-	consumerDir := filepath.Join(streamPath(dir, stream), "obs", consumer)
+	data, err := os.ReadFile(filepath.Join(streamPath(dir, stream), "obs", consumer, "meta.inf"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
 	var description struct{ Created time.Time }
-	if readDescription(consumerDir, &description) {
-		return description.Created.UnixNano(), nil
+	if isValid := json.Unmarshal(data, &description) == nil; !isValid {
+		return 0, nil
 	}
-	if exists(filepath.Join(consumerDir, "meta.inf")) {
-		return 0, fmt.Errorf("cannot read the settings in %s", consumerDir)
-	}
-	return 0, nil
+	return description.Created.UnixNano(), nil
 }
 
 // WritePositions durably replaces the positions of those consumers in the data directory dir that still exist, unless

@@ -19,13 +19,12 @@ func TestWritePositions(t *testing.T) {
 	for name, tt := range map[string]struct {
 		description string
 		saved, want []byte
-		wantErr     bool
 	}{
-		"file is behind":      {description, older, noted, false},
-		"file is empty":       {description, nil, noted, false},
-		"file is ahead":       {description, newer, newer, false},
-		"recreated consumer":  {`{"Created":"2031-01-01T00:00:00Z"}`, older, older, false},
-		"unreadable settings": {"?", older, older, true},
+		"file is behind":     {description, older, noted},
+		"file is empty":      {description, nil, noted},
+		"file is ahead":      {description, newer, newer},
+		"recreated consumer": {`{"Created":"2031-01-01T00:00:00Z"}`, older, older},
+		"damaged settings":   {"?", older, older},
 	} {
 		dir := t.TempDir()
 		consumerDir := filepath.Join(streamPath(dir, "S"), "obs", "d_a")
@@ -35,7 +34,7 @@ func TestWritePositions(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := WritePositions(dir, []Position{{"S", "d_a", createdAt, noted}, {"S", "d_deleted", createdAt, noted}})
-		if got, _ := os.ReadFile(path); !bytes.Equal(got, tt.want) || (err != nil) != tt.wantErr {
+		if got, _ := os.ReadFile(path); !bytes.Equal(got, tt.want) || err != nil {
 			t.Errorf("%s: got the position %v and the error %v, want %v", name, got, err, tt.want)
 		}
 	}

@@ -103,6 +103,15 @@ func TestSendGroups(t *testing.T) {
 	}
 }
 
+func TestPanicInBacklogClosesConnection(t *testing.T) {
+	t.Parallel()
+	c, _ := newTestConn(t)
+	c.addToBacklog(&pendingSend{stored: parseTestSends("ab")}) // A stubBackend panics if it has to store a message.
+	if err := c.waitForBacklog(); !errors.Is(err, errAlreadyFailed) || !c.closing.Load() {
+		t.Errorf("the next frame got %v, and closing is %v", err, c.closing.Load())
+	}
+}
+
 func parseTestSends(word string) (sends []bridge.Send) {
 	for _, letter := range strings.TrimRight(word, "!?") {
 		s := bridge.Send{Route: router.Route{Pattern: router.Queues, Channel: string(letter)}}

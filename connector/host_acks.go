@@ -4,6 +4,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -42,8 +43,8 @@ func (w *ackWriter) send(f *frame.Frame) {
 func (w *ackWriter) wait() { w.writer.Wait() }
 
 func (w *ackWriter) writeQueued() {
-	buf := encodeBuffers.Get().(*[]byte)
-	defer encodeBuffers.Put(buf)
+	buf := bufferpool.Get()
+	defer bufferpool.Put(buf)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for len(w.queued) > 0 {

@@ -8,19 +8,16 @@ import (
 	"io"
 	"maps"
 	"net"
-	"sync"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
-
-// encodeBuffers holds buffers of type *[]byte, so that an idle pipeClient needs none.
-var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // maxIdlePipeClients is the maximum number of idle in-process clients that the Server retains for reuse. Each
 // concurrent call of Publish needs one.
@@ -106,9 +103,9 @@ func (s *Server) newSendFrame(callerHeaders map[string]string, body []byte) (*fr
 
 // send encodes f and writes it to the session.
 func (pc *pipeClient) send(f *frame.Frame) error {
-	buf := encodeBuffers.Get().(*[]byte)
-	defer encodeBuffers.Put(buf)
-	*buf = frame.Append((*buf)[:0], frame.V12, f)
+	buf := bufferpool.Get()
+	defer bufferpool.Put(buf)
+	*buf = frame.Append(*buf, frame.V12, f)
 	_, err := pc.writePipe.Write(*buf)
 	return mapPipeError(err)
 }

@@ -22,6 +22,7 @@ var layers = [][]string{
 	{"bridge/certexpiry", "bridge/message", "bridge/network", "bridge/share", "bridge/warning"},
 	{"router/..."},
 	{"connector/adminapi", "connector/config", "connector/frame", "connector/safetext", "connector/textfile"},
+	{"connector/bufferpool"},
 }
 
 // importersByLibrary lists, for each third-party library, the product packages that may import it. The longest matching

@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -286,13 +287,13 @@ func (a *replyAddressTable) deliver(m *nats.Msg, addressName string) {
 		return
 	}
 	a.n.SetReplyToHeader(m)
-	buf := encodeBuffers.Get().(*[]byte)
-	defer encodeBuffers.Put(buf)
+	buf := bufferpool.Get()
+	defer bufferpool.Put(buf)
 	if opts := &target.deliveryOpts; isServiceError(m) || opts.IsForGateway {
 		format := responseFormat{deliveryOpts: *opts}
-		*buf = format.replyResponse((*buf)[:0], m).FrameTail
+		*buf = format.replyResponse(*buf, m).FrameTail
 	} else {
-		*buf = message.AppendFrameTail((*buf)[:0], opts, opts.Destination, m, new(message.ArrivedNow()))
+		*buf = message.AppendFrameTail(*buf, opts, opts.Destination, m, new(message.ArrivedNow()))
 	}
 	target.receiver.DeliverTopic(*buf, false, "")
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
@@ -191,15 +192,12 @@ func (r *requestTable) deliverReply(m *nats.Msg) {
 		r.lateReplyCount.Add(1)
 		return
 	}
-	buf := encodeBuffers.Get().(*[]byte)
-	defer encodeBuffers.Put(buf)
-	response := p.responseFormat.replyResponse((*buf)[:0], m)
+	buf := bufferpool.Get()
+	defer bufferpool.Put(buf)
+	response := p.responseFormat.replyResponse(*buf, m)
 	*buf = response.FrameTail
 	p.done(response)
 }
-
-// encodeBuffers holds buffers of type *[]byte for the frames of replies.
-var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // handlePossiblePubAck handles a message that is either a reply or the PubAck of a stream that stores the request. A
 // PubAck is dropped, and the request keeps waiting for its reply.

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 )
 
 // OrderedConsumerPrefix starts the names of the temporary consumers of OrderedReaders.
@@ -189,10 +190,10 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		o.recreateConsumer()
 		return false
 	}
-	frameTail := frameTails.Get().(*[]byte)
-	*frameTail = message.AppendFrameTail((*frameTail)[:0], &o.deliveryOpts, destination, m, &meta)
+	frameTail := bufferpool.Get()
+	*frameTail = message.AppendFrameTail(*frameTail, &o.deliveryOpts, destination, m, &meta)
 	ok = o.receiver.DeliverStored(*frameTail, info.Sequence <= o.lastSeqAtStart)
-	frameTails.Put(frameTail)
+	bufferpool.Put(frameTail)
 	o.numDelivered++
 	return ok
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -429,14 +430,11 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		}
 		return true
 	}
-	frameTail := frameTails.Get().(*[]byte)
-	defer frameTails.Put(frameTail)
-	*frameTail = message.AppendFrameTail((*frameTail)[:0], &s.DeliveryOptions, destination, m, &meta)
+	frameTail := bufferpool.Get()
+	defer bufferpool.Put(frameTail)
+	*frameTail = message.AppendFrameTail(*frameTail, &s.DeliveryOptions, destination, m, &meta)
 	return isEvaluated && !s.receiverFull && !s.isReceiverFull(s.receiver) && s.receiver.DeliverQueue(*frameTail, d)
 }
-
-// frameTails holds buffers of type *[]byte, so that a large message needs no new one and an idle subscription none.
-var frameTails = sync.Pool{New: func() any { return new([]byte) }}
 
 // detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in
 // Stats.ExpiredMessages. The check is needed because JetStream can deliver expired messages shortly after the server

@@ -2,13 +2,13 @@ package topic
 
 import (
 	"runtime"
-	"sync"
 	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -360,9 +360,6 @@ func (s *fanout) maybeYield(size, receiverCount int) {
 	}
 }
 
-// encodeBuffers holds buffers of type *[]byte. They are pooled so that an idle topic does not keep one.
-var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
 // delivery is the state of one message while it is being delivered.
 type delivery struct {
 	router          *router.Router
@@ -372,7 +369,7 @@ type delivery struct {
 	expiresAtMillis int64
 	isBufferShared  bool                     // receivers may retain frameTail
 	receiverCount   int                      // the number of receivers so far
-	buffer          *[]byte                  // from encodeBuffers, or nil
+	buffer          *[]byte                  // from bufferpool, or nil
 	encoding        *message.DeliveryOptions // the options for which frameTail was encoded
 	frameTail       []byte                   // nil if the message's subject has no STOMP destination
 }
@@ -411,7 +408,7 @@ func (d *delivery) encode(opts *message.DeliveryOptions) []byte {
 	case d.isBufferShared:
 		return message.AppendFrameTail(make([]byte, 0, len(d.msg.Data)+1024), opts, destination, d.msg, &d.meta)
 	case d.buffer == nil:
-		d.buffer = encodeBuffers.Get().(*[]byte)
+		d.buffer = bufferpool.Get()
 	}
 	*d.buffer = message.AppendFrameTail((*d.buffer)[:0], opts, destination, d.msg, &d.meta)
 	return *d.buffer
@@ -419,6 +416,6 @@ func (d *delivery) encode(opts *message.DeliveryOptions) []byte {
 
 func (d *delivery) releaseBuffer() {
 	if d.buffer != nil {
-		encodeBuffers.Put(d.buffer)
+		bufferpool.Put(d.buffer)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"github.com/gobwas/ws"
+
+	"github.com/natstomp/natstomp/connector/bufferpool"
 )
 
 var (
@@ -92,13 +94,13 @@ func (c *Conn) unwrap(p []byte, n int, readErr error) int {
 	if c.codec == nil {
 		n = len(c.parse(p[:0], p[:n])) // The output never overtakes the input, so both can share p.
 	} else {
-		buf := getBuffer()
+		buf := bufferpool.Get()
 		*buf = c.parse(*buf, p[:n])
 		n = copy(p, *buf)
 		if n < len(*buf) {
 			c.in.unread = bytes.Clone((*buf)[n:])
 		}
-		putBuffer(buf)
+		bufferpool.Put(buf)
 	}
 	if readErr != nil && !errors.Is(readErr, os.ErrDeadlineExceeded) {
 		c.in.hasEnded = true

@@ -6,36 +6,23 @@ import (
 	"net"
 	"os"
 	"slices"
-	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/gobwas/ws"
+
+	"github.com/natstomp/natstomp/connector/bufferpool"
 )
 
 const (
 	// maxWriteBytes is the size at which the output is written without waiting for the end of the caller's data. It is
 	// larger than a full burst of a session's writer with its framing.
 	maxWriteBytes = 384 << 10
-	// maxPooledBytes is the capacity above which a buffer is not reused.
-	maxPooledBytes = 1 << 20
 	// maxQueuedPongBytes limits the queued pongs, in case a peer sends pings faster than it reads.
 	maxQueuedPongBytes = 1 << 10
 	// queuedWriteTimeout replaces the caller's write deadline while queued frames are written.
 	queuedWriteTimeout = 5 * time.Second
 )
-
-var bufferPool = sync.Pool{New: func() any { return new([]byte) }}
-
-// getBuffer returns an empty buffer. Pass it to putBuffer after use.
-func getBuffer() *[]byte { return bufferPool.Get().(*[]byte) }
-
-func putBuffer(buf *[]byte) {
-	if cap(*buf) <= maxPooledBytes {
-		*buf = (*buf)[:0]
-		bufferPool.Put(buf)
-	}
-}
 
 // Write implements net.Conn. See WriteBuffers.
 func (c *Conn) Write(p []byte) (int, error) {
@@ -54,8 +41,8 @@ func (c *Conn) Write(p []byte) (int, error) {
 func (c *Conn) WriteBuffers(buffers net.Buffers) error {
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
-	out := getBuffer()
-	defer putBuffer(out)
+	out := bufferpool.Get()
+	defer bufferpool.Put(out)
 	c.mu.Lock()
 	isClosing := c.isClosing
 	if !isClosing {
@@ -100,11 +87,11 @@ func (c *Conn) addMessages(out *[]byte, data []byte) {
 	switch {
 	case len(data) > 0:
 		if c.partialFrame == nil {
-			c.partialFrame = getBuffer()
+			c.partialFrame = bufferpool.Get()
 		}
 		*c.partialFrame = append((*c.partialFrame)[:0], data...)
 	case c.partialFrame != nil:
-		putBuffer(c.partialFrame)
+		bufferpool.Put(c.partialFrame)
 		c.partialFrame = nil
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/stompws"
 )
 
@@ -99,8 +100,8 @@ func (c *httpSession) Write(p []byte) (int, error) {
 // an incomplete frame until the rest arrives. If the client stops reading for stallTimeout, WriteBuffers returns
 // os.ErrDeadlineExceeded. It must not be called concurrently.
 func (c *httpSession) WriteBuffers(buffers net.Buffers) error {
-	buf := getWriteBuffer()
-	defer writeBuffers.Put(buf)
+	buf := bufferpool.Get()
+	defer bufferpool.Put(buf)
 	data := append(*buf, c.partialFrame...)
 	for _, p := range buffers {
 		data = append(data, p...)

@@ -3,7 +3,8 @@ package listen
 import (
 	"crypto/tls"
 	"net"
-	"sync"
+
+	"github.com/natstomp/natstomp/connector/bufferpool"
 )
 
 // This file saves system calls on TLS connections. Package tls writes each record, which has at most 16 KiB, to the
@@ -11,16 +12,6 @@ import (
 
 // maxBatchBytes is the size at which a batch is written without waiting for its end.
 const maxBatchBytes = 256 << 10
-
-// writeBuffers holds buffers of type *[]byte in which output is collected.
-var writeBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// getWriteBuffer returns an empty buffer. Put it into writeBuffers after use.
-func getWriteBuffer() *[]byte {
-	buf := writeBuffers.Get().(*[]byte)
-	*buf = (*buf)[:0]
-	return buf
-}
 
 // BatchTLSRecords calls write, which writes to nc. If nc uses TLS above WithStallTimeout, the records are collected and
 // reach the socket in few large writes, before BatchTLSRecords returns. Only one goroutine may call it for a
@@ -35,7 +26,7 @@ func BatchTLSRecords(nc net.Conn, write func() error) error {
 		return write()
 	}
 	c.writeMu.Lock()
-	c.batch = getWriteBuffer()
+	c.batch = bufferpool.Get()
 	c.writeMu.Unlock()
 	err := write()
 	c.writeMu.Lock()
@@ -43,7 +34,7 @@ func BatchTLSRecords(nc net.Conn, write func() error) error {
 	if err == nil && len(*c.batch) > 0 {
 		_, err = c.writeSocket(*c.batch)
 	}
-	writeBuffers.Put(c.batch)
+	bufferpool.Put(c.batch)
 	c.batch = nil
 	return err
 }

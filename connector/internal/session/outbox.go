@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/bufferpool"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -16,10 +17,8 @@ import (
 const (
 	// An outbox stores frames in buffers called chunks. The first chunk has smallChunkSize bytes, which is enough for a
 	// connection with little traffic. A chunk that follows shared bytes is small too, because it may hold only the
-	// start of the next shared frame. All other chunks have a multiple of largeChunkSize bytes.
+	// start of the next shared frame. All other chunks have at least largeChunkSize bytes.
 	smallChunkSize, largeChunkSize = 2 << 10, 16 << 10
-	// maxPooledChunkSize has room for a body of 1 MiB with its headers.
-	maxPooledChunkSize = 1<<20 + largeChunkSize
 	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
 	maxBurstBytes = 256 << 10
 	// maxIdleCapacity is the largest number of elements for which an empty outbox keeps a slice.
@@ -30,8 +29,6 @@ const (
 var (
 	smallChunkPool = sync.Pool{New: func() any { return new([smallChunkSize]byte) }}
 	largeChunkPool = sync.Pool{New: func() any { return new([largeChunkSize]byte) }}
-	// hugeChunkPools holds the chunks for frames that exceed largeChunkSize, as *[]byte. The index is their multiple.
-	hugeChunkPools [maxPooledChunkSize/largeChunkSize + 1]sync.Pool
 )
 
 // newChunk returns an empty buffer with a capacity of at least minSize bytes.
@@ -41,26 +38,19 @@ func newChunk(preferSmall bool, minSize int) []byte {
 		return smallChunkPool.Get().(*[smallChunkSize]byte)[:0]
 	case minSize <= largeChunkSize:
 		return largeChunkPool.Get().(*[largeChunkSize]byte)[:0]
-	case minSize > maxPooledChunkSize:
-		return make([]byte, 0, minSize)
 	}
-	multiple := (minSize + largeChunkSize - 1) / largeChunkSize
-	if buf, ok := hugeChunkPools[multiple].Get().(*[]byte); ok {
-		return *buf
-	}
-	return make([]byte, 0, multiple*largeChunkSize)
+	return bufferpool.GetSized(minSize)
 }
 
-// freeChunk returns a buffer to the pool for its capacity. If there is no such pool, the buffer is left to the garbage
-// collector.
+// freeChunk returns a buffer from newChunk to its pool.
 func freeChunk(buf []byte) {
-	switch size := cap(buf); {
-	case size == smallChunkSize:
+	switch cap(buf) {
+	case smallChunkSize:
 		smallChunkPool.Put((*[smallChunkSize]byte)(buf[:smallChunkSize]))
-	case size == largeChunkSize:
+	case largeChunkSize:
 		largeChunkPool.Put((*[largeChunkSize]byte)(buf[:largeChunkSize]))
-	case size%largeChunkSize == 0 && size <= maxPooledChunkSize:
-		hugeChunkPools[size/largeChunkSize].Put(new(buf[:0]))
+	default:
+		bufferpool.PutSized(buf)
 	}
 }
 

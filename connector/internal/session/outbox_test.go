@@ -142,7 +142,7 @@ func TestOutboxReusesChunksOfLargeFrames(t *testing.T) {
 	if tier.Race {
 		t.Skip("sync.Pool drops items at random under the race detector")
 	}
-	for _, size := range []int{largeChunkSize + 1, 100_000, maxPooledChunkSize} {
+	for _, size := range []int{largeChunkSize + 1, 100_000, 1 << 20} {
 		allocations := testing.AllocsPerRun(100, func() {
 			chunk := newChunk(false, size)
 			if len(chunk) > 0 || cap(chunk) < size {

@@ -188,8 +188,12 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	// the same name. A leader change in a cluster can also cause a second PubAck.
 	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == "" && !b.IsCluster()
 	for r, c := range b.conns() {
-		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
+		provider := &readAheadProvider{srv: b.srv}
+		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(provider), nats.WriteBufferSize(writeBufferSize))
 		nc, err := nats.Connect("", append(opts, loginOption(serverOpts, internalUser))...)
+		if err == nil && b.hasVerifiedServer() {
+			provider.bypassPipe(nc)
+		}
 		if err == nil && b.IsCluster() {
 			c.barrier, err = newBarrier(nc, b.reachableNodeCount)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,7 +42,7 @@ func TestReadAheadBufferIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		clientEnd, serverEnd := net.Pipe()
-		c := newReadAheadConn(clientEnd).(*readAheadConn)
+		c := newReadAheadConn(clientEnd)
 		bytesWritten := 0
 		for {
 			if err := serverEnd.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
@@ -81,4 +82,38 @@ func TestReadAheadCloseUnblocksRead(t *testing.T) {
 	if err := <-readErr; !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("a blocked read returned %v", err)
 	}
+}
+
+// TestBufferWriterKeepsOrder changes between the buffer and the pipe many times, and after a write has timed out.
+func TestBufferWriterKeepsOrder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		serverEnd, clientEnd := net.Pipe()
+		c := newReadAheadConn(clientEnd)
+		defer c.Close()
+		w := &bufferWriter{Conn: serverEnd, reader: c}
+		want := make([]byte, 40*maxReadAheadBytes)
+		for i := range want {
+			want[i] = byte(i % 251)
+		}
+		timeoutCount := 0
+		go func() {
+			defer w.Close()
+			for rest := want; len(rest) > 0; {
+				_ = w.SetWriteDeadline(time.Now().Add(time.Second)) // It cannot fail.
+				n, err := w.Write(rest[:min(512, len(rest))])
+				if errors.Is(err, os.ErrDeadlineExceeded) {
+					timeoutCount++
+				} else if err != nil {
+					return
+				}
+				rest = rest[n:]
+			}
+		}()
+		time.Sleep(2500 * time.Millisecond)
+		got, err := io.ReadAll(c)
+		if err != nil || !bytes.Equal(got, want) || timeoutCount != 2 {
+			t.Errorf("got %d bytes, the error %v and %d timeouts, want the same %d bytes and 2 timeouts", len(got), err, timeoutCount, len(want))
+		}
+	})
 }

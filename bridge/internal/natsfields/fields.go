@@ -2,6 +2,7 @@ package natsfields
 
 import (
 	"crypto/cipher"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 // These types stand for the private types of nats-server that have the same names. Only pointers to them are used.
 type (
+	client            struct{ _ byte }
 	jsAccount         struct{ _ byte }
 	stream            struct{ _ byte }
 	consumer          struct{ _ byte }
@@ -23,6 +25,12 @@ type (
 // Each mutex guards the fields that follow it, up to the next empty line.
 var (
 	serverAccounts = declare[server.Server, sync.Map]("accounts")
+
+	serverMu      = declare[server.Server, sync.RWMutex]("mu")
+	serverClients = declare[server.Server, map[uint64]*client]("clients")
+
+	clientMu   = declare[client, sync.RWMutex]("mu")
+	clientConn = declare[client, net.Conn]("nc")
 
 	serverRaftMu    = declare[server.Server, sync.RWMutex]("rnMu")
 	serverRaftNodes = declare[server.Server, map[string]server.RaftNode]("raftNodes")

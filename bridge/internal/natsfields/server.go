@@ -2,6 +2,7 @@ package natsfields
 
 import (
 	"maps"
+	"net"
 	"slices"
 	"sync"
 
@@ -128,4 +129,20 @@ func GroupLocks(srv *server.Server, name string) (*sync.RWMutex, map[server.Raft
 		}
 	}
 	return streamMu.in(s), muByConsumer
+}
+
+// WrapClientConn replaces the server's end of a client's connection, if that is still open. A read or write in progress
+// goes on with the old one. Check must have returned nil.
+func WrapClientConn(srv *server.Server, clientID uint64, wrap func(net.Conn) net.Conn) {
+	serverMu.in(srv).RLock()
+	c := (*serverClients.in(srv))[clientID]
+	serverMu.in(srv).RUnlock()
+	if c == nil {
+		return
+	}
+	clientMu.in(c).Lock()
+	defer clientMu.in(c).Unlock()
+	if conn := clientConn.in(c); *conn != nil {
+		*conn = wrap(*conn)
+	}
 }

@@ -409,8 +409,11 @@ func (a *audit) checkProgress(queue address) {
 	q := a.current[queue]
 	for i, s := range q.stays {
 		targets := a.targets(a.settings, s, !s.isRejected)
+		hasRoom := func(target string) bool { return a.hasRoom(address{queue.host, target}, s.trackedMessage) }
+		// After 16 expiries, which take at least 100 ms each, a message goes to the last of its targets.
+		mayEndCycle := !s.isRejected && s.storedAt.Sub(s.sentAt) >= 16*100*time.Millisecond
 		canMove := func() bool {
-			return s.isOwed && targets != nil && a.hasRoom(address{queue.host, targets[0]}, s.trackedMessage)
+			return s.isOwed && targets != nil && hasRoom(targets[0]) && (!mayEndCycle || hasRoom(targets[len(targets)-1]))
 		}
 		if s.isRejected && canMove() {
 			a.failf(s.id, "was rejected, but stays in %s although %s has room", queue, targets[0])

@@ -216,8 +216,8 @@ func (s *scenario) restart() {
 		s.js.Conn().Close()
 	}
 	s.stop()
-	s.noteLogAge()
 	time.Sleep(time.Millisecond + sometimes(s.rand, 40, time.Second, 10*time.Second, 8*24*time.Hour))
+	s.noteLogAge() // The old store.max_age applies until the next start.
 	s.startedAt = time.Now()
 	for attempt := 0; s.server == nil; attempt++ {
 		if err := s.configure(randomSettings(s.rand, s.names, s.settings)); attempt == maxRefusedSettings {

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -26,7 +27,7 @@ func (s *scenario) pinnedDurableStore(node int) {
 	s.waitForReceipts()
 	for _, queue := range queues {
 		s.waitUntil(func() error {
-			count := redrive(s.nodes[node].AdminAddr, queue)
+			count := redrive(s.nodes[node].AdminAddr, queue, selectFewPins(s.nodes[node].AdminAddr, queue))
 			if s.redrivenCount += count; count == 0 {
 				return fmt.Errorf("%s has no dead letters", queue)
 			}
@@ -39,7 +40,8 @@ func (s *scenario) pinnedDurableStore(node int) {
 		s.movedLeaders(mover)
 	}
 	address, movedCount := s.nodes[mover].AdminAddr, make(chan int)
-	go func() { movedCount <- redrive(address, queues[0]) + redrive(address, queues[1]) }()
+	first, second := selectFewPins(address, queues[0]), selectFewPins(address, queues[1])
+	go func() { movedCount <- redrive(address, queues[0], first) + redrive(address, queues[1], second) }()
 	s.sleep(0, 50*time.Millisecond)
 	s.killAndStart(mover)
 	s.redrivenCount += <-movedCount
@@ -73,14 +75,34 @@ func (s *scenario) waitForPinMove(f *flow) int {
 // redrivePins tries once to redrive all pins. The recovery of a move can add one at any time.
 func (s *scenario) redrivePins() {
 	for _, queue := range s.pinQueues {
-		s.redrivenCount += redrive(s.nodes[0].AdminAddr, queue)
+		s.redrivenCount += redrive(s.nodes[0].AdminAddr, queue, adminapi.RedriveRequest{})
 	}
 }
 
+// redriveClient keeps no connection to a node that may be killed.
+var redriveClient = http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+// selectFewPins selects the oldest dead letters of a queue, or none if it cannot list them. Redriven pins stay unacked.
+// With more than about 20, their subscription would count as a backlog, and rightly keep the store full.
+func selectFewPins(adminAddress, queue string) adminapi.RedriveRequest {
+	request := adminapi.RedriveRequest{IDs: []string{}}
+	response, err := redriveClient.Get("http://" + adminAddress + "/api/v1/queues/" + queue + "/messages?limit=8")
+	if err != nil {
+		return request
+	}
+	defer response.Body.Close()
+	var list adminapi.MessageList
+	_ = json.NewDecoder(response.Body).Decode(&list) // An error response has no messages.
+	for _, m := range list.Messages {
+		request.IDs = append(request.IDs, m.ID)
+	}
+	return request
+}
+
 // redrive returns the number of moved messages, or 0 if the request fails.
-func redrive(adminAddress, queue string) int {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Post("http://"+adminAddress+"/api/v1/queues/"+queue+"/redrive", "application/json", nil)
+func redrive(adminAddress, queue string, request adminapi.RedriveRequest) int {
+	body, _ := json.Marshal(request) // The struct can always be encoded.
+	response, err := redriveClient.Post("http://"+adminAddress+"/api/v1/queues/"+queue+"/redrive", "application/json", bytes.NewReader(body))
 	if err != nil {
 		return 0
 	}

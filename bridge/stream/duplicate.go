@@ -15,6 +15,28 @@ import (
 // time to finish storing another message with the same ID.
 const duplicateRetryDelay = 20 * time.Millisecond
 
+// maxBlockedIDTime is how long a stream's leader may claim that it is still storing a message.
+const maxBlockedIDTime = 5 * time.Second
+
+// replaceLeaderIfIDIsBlocked takes the result of each attempt. A server that leads a stream for the second time can
+// reject the ID of a lost message for the whole duplicate window (TestLostMessageBlocksItsID in test/natsserver). The
+// other replicas accept it, so the leader is asked to step down. That also helps if its disk hangs.
+func (b *publishBatch) replaceLeaderIfIDIsBlocked(err error) {
+	switch since := b.idBlockedSince.Load(); {
+	case err == nil || b.stream.IsOperatorManaged || b.stream.client.cfg.Broker.IsExternal(): // The operator chooses those leaders.
+	case !HasErrorCode(err, codeMessageIDBeingStored):
+		b.idBlockedSince.Store(nil)
+	case since == nil:
+		b.idBlockedSince.Store(new(time.Now()))
+	case time.Since(*since) >= maxBlockedIDTime:
+		b.idBlockedSince.Store(nil)
+		c := b.stream.client
+		c.log.Warn("the leader of a stream does not finish storing a message; asking it to step down", "stream", b.stream.Name)
+		// If the request is lost, a later attempt repeats it.
+		_ = c.cfg.Broker.ControlConn.Publish(c.APIPrefix+"STREAM.LEADER.STEPDOWN."+b.stream.Name, nil)
+	}
+}
+
 // dropDuplicates handles an atomic batch that JetStream rejected because one of its message IDs is a duplicate.
 // JetStream does not say which one. dropDuplicates therefore checks each ID with the server, and submits the batch
 // again without the duplicates. It blocks, and runs in its own goroutine.

@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -192,4 +194,34 @@ func TestUncommittedEntriesAreRemovedSlowly(t *testing.T) {
 		t.Fatal("no truncation was logged; look for the message that this version uses")
 	}
 	expectDefect(t, truncationCount.Load() >= entryCount, notFixed, "broker's stepDown can be removed")
+}
+
+// TestLostMessageBlocksItsID lets a stream's leader step down amid a burst of messages with IDs, and then lead again.
+//
+// Expected: each message can be sent again. Actual: an ID whose message was dropped can stay "in process" on that
+// server for the whole duplicate window. A former leader forgets only the pending IDs that follow the last stored one,
+// and may store a message before it does so. That depends on timing, so the test has many rounds.
+func TestLostMessageBlocksItsID(t *testing.T) {
+	skipUnlessLong(t)
+	t.Parallel()
+	const stepDownSubject, roundCount, burstLength = "$JS.API.STREAM.LEADER.STEPDOWN.S", 300, 2000
+	nodes := startCluster(t, server.Options{}, jetstream.StreamConfig{Name: "S", Duplicates: time.Hour})
+	n := find(t, nodes, (*node).leadsStream)
+	isBlocked := false
+	for round := 0; round < roundCount && !isBlocked; round++ {
+		for i := range burstLength {
+			if i == burstLength/2 {
+				check(t, n.js.Conn().PublishRequest(stepDownSubject, "ignored", nil))
+			}
+			check(t, n.js.Conn().PublishMsg(&nats.Msg{Subject: "S", Header: nats.Header{jetstream.MsgIDHeader: {fmt.Sprint(round, "-", i)}}}))
+		}
+		waitUntil(t, "the leader has stepped down", func() bool { return !n.leadsStream() })
+		n.takeOver(stepDownSubject, (*node).leadsStream)
+		waitUntil(t, "no message is in process", func() bool { _, err := n.js.Publish(t.Context(), "S", nil); return err == nil })
+		for i := 0; i < burstLength && !isBlocked; i++ {
+			_, err := n.js.Publish(t.Context(), "S", nil, jetstream.WithMsgID(fmt.Sprint(round, "-", i)))
+			isBlocked = is(t, err, &jetstream.APIError{ErrorCode: 10158})
+		}
+	}
+	expectDefect(t, isBlocked, notFixed, "stream's replaceLeaderIfIDIsBlocked can be removed")
 }

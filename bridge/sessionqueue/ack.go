@@ -14,12 +14,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-const (
-	// minPurgeCount is the smallest number of acked messages for which one purge is cheaper than separate deletes.
-	minPurgeCount = 8
-	// JetStream reports the deletion of a missing message with one of these error codes.
-	codeSequenceNotFound, codeDeleteFailed = 10043, 10057
-)
+// minPurgeCount is the smallest number of acked messages for which one purge is cheaper than separate deletes.
+const minPurgeCount = 8
 
 // Owns reports whether d comes from a session queue. Such a delivery has the queue's subject in place of an ack
 // subject, and must be acked or requeued through the Node.
@@ -186,13 +182,13 @@ func (n *Node) removeMessages(subject string, seqs []uint64, purgeBefore uint64)
 	return nil
 }
 
-// isAlreadyRemoved reports whether a delete failed because the message does not exist. JetStream uses codeDeleteFailed
+// isAlreadyRemoved reports whether a delete failed because the message does not exist. JetStream uses CodeDeleteFailed
 // for other failures too, and tells them apart only by the text.
 func isAlreadyRemoved(err error) bool {
-	if stream.HasErrorCode(err, codeDeleteFailed) {
+	if stream.HasErrorCode(err, stream.CodeDeleteFailed) {
 		return strings.Contains(err.Error(), "no message found") || strings.Contains(err.Error(), "EOF")
 	}
-	return stream.HasErrorCode(err, codeSequenceNotFound, int(jetstream.JSErrCodeStreamNotFound))
+	return stream.HasErrorCode(err, stream.CodeSequenceNotFound, int(jetstream.JSErrCodeStreamNotFound))
 }
 
 // purge removes a queue's messages before the given sequence, and returns their number.

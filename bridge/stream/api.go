@@ -34,6 +34,8 @@ const (
 	codeNoSuitableServers          = 10005 // no cluster server can host the stream; one may come back later
 	CodeNoLeader                   = 10008 // the cluster, stream or consumer has no leader
 	codeNotLeader                  = 10009
+	CodeSequenceNotFound           = 10043 // the message to delete does not exist
+	CodeDeleteFailed               = 10057 // the same, in the words of the file store, or another failure to delete
 	codeWrongStream                = 10060 // the subject belongs to a stream other than the expected one
 	CodeSubjectOverlap             = 10065 // another stream already has the subject
 	CodeWrongLastSequence          = 10071 // the expected last sequence did not match; PublishOnce found a duplicate

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
 )
 
@@ -15,26 +16,40 @@ import (
 // time to finish storing another message with the same ID.
 const duplicateRetryDelay = 20 * time.Millisecond
 
-// maxBlockedIDTime is how long a stream's leader may claim that it is still storing a message.
-const maxBlockedIDTime = 5 * time.Second
+// attemptsPerCommitCheck is the number of attempts, a few seconds' worth, between two checks of a blocked ID.
+const attemptsPerCommitCheck = 4
 
 // replaceLeaderIfIDIsBlocked takes the result of each attempt. A server that leads a stream for the second time can
-// reject the ID of a lost message for the whole duplicate window (TestLostMessageBlocksItsID in test/natsserver). The
-// other replicas accept it, so the leader is asked to step down. That also helps if its disk hangs.
-func (b *publishBatch) replaceLeaderIfIDIsBlocked(err error) {
-	switch since := b.idBlockedSince.Load(); {
-	case err == nil || b.stream.IsOperatorManaged || b.stream.client.cfg.Broker.IsExternal(): // The operator chooses those leaders.
-	case !HasErrorCode(err, codeMessageIDBeingStored):
-		b.idBlockedSince.Store(nil)
-	case since == nil:
-		b.idBlockedSince.Store(new(time.Now()))
-	case time.Since(*since) >= maxBlockedIDTime:
-		b.idBlockedSince.Store(nil)
-		c := b.stream.client
-		c.log.Warn("the leader of a stream does not finish storing a message; asking it to step down", "stream", b.stream.Name)
-		// If the request is lost, a later attempt repeats it.
+// reject the ID of a lost message as "in process" for the whole duplicate window (TestLostMessageBlocksItsID in
+// test/natsserver). The other replicas accept it, so the leader is asked to step down.
+//
+// A leader that is merely slow gives the same response, and an election would slow it down further. An ID therefore
+// counts as blocked only if it is still in process after a later Raft entry has been applied.
+func (b *publishBatch) replaceLeaderIfIDIsBlocked(attempt int, err error) {
+	c := b.stream.client
+	switch {
+	case err == nil || !HasErrorCode(err, codeMessageIDBeingStored):
+	case b.stream.IsOperatorManaged || c.cfg.Broker.IsExternal(): // The operator chooses those leaders.
+	case b.attemptAfterCommit.Load() == int64(attempt):
+		c.log.Warn("the leader of a stream blocks the ID of a lost message; asking it to step down", "stream", b.stream.Name)
+		// If the request is lost, a later check repeats it.
 		_ = c.cfg.Broker.ControlConn.Publish(c.APIPrefix+"STREAM.LEADER.STEPDOWN."+b.stream.Name, nil)
+	case attempt%attemptsPerCommitCheck == 0:
+		c.StartGoroutine(func() {
+			if c.commitEmptyEntry(b.stream.Name) {
+				b.attemptAfterCommit.Store(int64(attempt) + 1)
+			}
+		})
 	}
+}
+
+// commitEmptyEntry reports whether a stream applies a new Raft entry before the next attempt of a publish is due. The
+// entry deletes message 0, which never exists.
+func (c *Client) commitEmptyEntry(streamName string) bool {
+	ctx, cancel := c.WithTimeout(resend.MaxBackoff)
+	defer cancel()
+	err := c.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+streamName, map[string]any{"seq": 0, "no_erase": true}, &broker.APIResponse{})
+	return HasErrorCode(err, CodeSequenceNotFound, CodeDeleteFailed)
 }
 
 // dropDuplicates handles an atomic batch that JetStream rejected because one of its message IDs is a duplicate.

@@ -96,8 +96,8 @@ type publishBatch struct {
 	// connGenerationAtSend is used to tell whether NATS has reconnected since the batch was last sent. It is 0 if the
 	// batch has not been sent. Otherwise it is 1 plus the value that the connection's reconnect counter had then.
 	connGenerationAtSend atomic.Uint64
-	// idBlockedSince is when JetStream began to respond that a message ID of the batch is being stored. It may be nil.
-	idBlockedSince atomic.Pointer[time.Time]
+	// attemptAfterCommit is the attempt that follows a successful check of replaceLeaderIfIDIsBlocked, or 0.
+	attemptAfterCommit atomic.Int64
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
@@ -203,7 +203,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		if b.options.Sequence != nil && (err == nil || errors.Is(err, ErrDuplicate)) {
 			b.options.Sequence.Store(pubAckSequence(m))
 		}
-		b.replaceLeaderIfIDIsBlocked(err)
+		b.replaceLeaderIfIDIsBlocked(attempt, err)
 		shouldRetry := isRetryablePublishError(err)
 		switch {
 		case err == nil:

@@ -223,5 +223,11 @@ func TestLostMessageBlocksItsID(t *testing.T) {
 			isBlocked = is(t, err, &jetstream.APIError{ErrorCode: 10158})
 		}
 	}
+	// The workaround relies on this response to tell that the stream applies new entries.
+	response, err := n.js.Conn().Request("$JS.API.STREAM.MSG.DELETE.S", []byte(`{"seq":0,"no_erase":true}`), time.Minute)
+	check(t, err)
+	if !strings.Contains(string(response.Data), `"err_code":10057`) {
+		t.Errorf("deleting message 0: got %s, want the error code 10057", response.Data)
+	}
 	expectDefect(t, isBlocked, notFixed, "stream's replaceLeaderIfIDIsBlocked can be removed")
 }

@@ -188,7 +188,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	// the same name. A leader change in a cluster can also cause a second PubAck.
 	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == "" && !b.IsCluster()
 	for r, c := range b.conns() {
-		provider := &readAheadProvider{srv: b.srv}
+		provider := &readAheadProvider{srv: b.srv, buffersWrites: Role(r) == ControlRole}
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(provider), nats.WriteBufferSize(writeBufferSize))
 		nc, err := nats.Connect("", append(opts, loginOption(serverOpts, internalUser))...)
 		if err == nil && b.hasVerifiedServer() {

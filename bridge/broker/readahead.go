@@ -24,8 +24,9 @@ const minUnyieldingReadBytes = 4 << 10
 // in-process connection is an unbuffered pipe, to which the server writes 512 bytes at a time. Without the buffer, the
 // goroutines that receive messages would wake up for every one or two messages.
 type readAheadProvider struct {
-	srv    *server.Server
-	latest atomic.Pointer[readAheadConn]
+	srv           *server.Server
+	buffersWrites bool // see writeBehindConn
+	latest        atomic.Pointer[readAheadConn]
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
@@ -36,6 +37,9 @@ func (p *readAheadProvider) InProcessConn() (net.Conn, error) {
 	}
 	c := newReadAheadConn(nc)
 	p.latest.Store(c)
+	if p.buffersWrites {
+		return newWriteBehindConn(c), nil
+	}
 	return c, nil
 }
 

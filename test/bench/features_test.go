@@ -116,7 +116,7 @@ func (w *workload) maxInFlight() int {
 	case w.has(isRequest):
 		deliveries = 100
 	case w.has(isAcked):
-		deliveries = 500
+		deliveries = max(500, 100*w.copies()) // With fewer messages, a wide fan-out would measure round trips.
 	}
 	return max(8, min(deliveries/w.copies(), 1024, 4<<20/len(w.body), 32<<20/len(w.body)/w.copies()))
 }
